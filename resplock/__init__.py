@@ -34,7 +34,7 @@ The path of a LOCK.ACQUIRE on the leader:
                                   declares LOCK.ACQUIRE, and binds its other forms
     node/leader.py                batches the commands of one event-loop turn into a log entry
     raft/core.py                  returns a Ready: what to persist, and what to send before and after
-    node/turn.py                  processes the Ready: send, write, sync, acknowledge, apply, reply
+    node/turn.py                  processes the Ready: send, write, start a sync, apply, reply
     server/engine.py              does the I/O for those steps; server/disk/log.py writes and syncs the entry
     state/table.py                applies the committed entry, and returns Granted or Held
     resp/replies.py               encodes that answer as the reply, which the connection writes

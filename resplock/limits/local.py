@@ -201,6 +201,8 @@ with three nodes on two cores: 35% more throughput with 1 connection, 17% with 1
 """
 EAGER_REPLICATION_MS = 10_000
 """After a WAIT has blocked, the leader sends entries immediately to all followers for this long."""
+POSTPONEMENTS_MAX = 4
+"""How many times one turn may be postponed to read more from the sockets."""
 BATCH_COMMANDS_TARGET = 96
 """The leader proposes a batch of this size without waiting for earlier entries to commit. With more
 connections than this, it processes one batch while its followers sync another (2% to 7% more throughput with
@@ -364,8 +366,12 @@ SLOW_DISK_FACTOR: Final = 4
 """A slow disk's node is avoided if a quorum of the disks is this many times faster."""
 SLOW_DISK_MS: Final = 5_000
 """How long that must be the case first."""
-APPLY_MS_PER_SYNC_MS: Final = 3
-"""After a slow sync, a turn may apply entries for this many times as long, up to half an election timeout."""
+INLINE_SYNC_US_MAX = 1_000
+"""After a sync of at least this duration, the next one runs in a thread."""
+SLOW_DISK_BATCH_MS: Final = 10
+"""How long a leader with a slow disk collects commands. With syncs of a second, up to 200 entries are then in
+flight, which is within `INFLIGHT_MESSAGES_MAX`.
+"""
 SYNC_WINDOW_MS: Final = 30_000
 """The age up to which a sync counts toward a disk's latency. While any lock has a TTL, this spans at least
 six syncs; see `TIMESTAMP_LOG_INTERVAL_MS`.
@@ -479,7 +485,7 @@ HOLDS_PER_BLOCK = 64
 DEADLINES_PRESORTED_PER_TICK = 4_000
 """Upcoming deadlines that one tick sorts in advance, when more than this are due together: 5 ms of work."""
 STALL_FATAL_MS = 20_000
-"""The watchdog kills the process if the event loop stalls for this long."""
+"""The watchdog kills the process if the event loop or a sync stalls for this long."""
 LOG_LINES_QUEUED_MAX: Final = 1_000
 """Log lines waiting to be written, about 200 bytes each. Further lines are dropped and counted."""
 EXIT_FLUSH_TIMEOUT_MS = 500

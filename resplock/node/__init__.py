@@ -17,8 +17,8 @@ It then runs a turn (one iteration of its event loop) with a `TurnDriver`, which
 to send, write and reply:
 
     driver.propose(now_ms, unix_ms)           proposes or forwards the submitted commands
-    driver.complete()                         sends, persists, acknowledges, applies and replies
-    driver.sync_deferred()                    on each tick: syncs what a leader has left unsynced
+    driver.complete()                         sends, writes, starts a sync, applies and replies
+    driver.on_synced()                        between turns, when a sync has completed: acknowledges
     node.core.take_early_campaign_ms()        the new delay, if any, until node.core.campaign_early()
     node.has_pending_work                     whether to run another turn immediately
     node.take_query_errors()                  internal errors of queries and dry runs, to be logged
@@ -45,11 +45,12 @@ The node and its roles:
     turn.py                  TurnDriver: the order of a turn's steps; TurnIO: the I/O that they need
     node.py                  Node: creates the other parts, routes events, and switches the state machine
     leader.py                the leader's role: proposing batches
+    pacing.py                when commands move: batching, inline syncs and the write window
     forwarder.py             the follower's role: forwarding requests to the leader
     lease_renewals.py        renewing the connection lease through the leader
     applier.py               applying committed entries, and routing their outcomes
     apply_delay.py           how far a follower is behind, for its readiness
-    apply_rate.py            how fast this node applies commands, for its write window
+    apply_rate.py            how fast this node applies commands, for `pacing`
     snapshots.py             when to take a snapshot; sending and receiving one
     log_retention.py         delaying log compaction for lagging members
     pending_user_changes.py  ACL user changes that are logged but not yet applied

@@ -222,7 +222,7 @@ class Applier:
                 batch.mark_failed(InDoubt())
                 self._pipeline.flush_resolved()
         elif batch is not None:
-            self._leader.record_commit_latency(self.table.clock_ms)
+            self._leader.pacing.on_applied(self.table.clock_ms)
             self._pipeline.on_applied(batch, batch.merge_rejections(outcomes))
         # Another node proposed the entry. Its last operation lists the forwarded batches that it contains.
         elif isinstance(origins := operations[-1], RecordOrigins):

@@ -4,16 +4,16 @@ Pure. A turn is one iteration of the event loop. The server, the simulator and t
 turns with this code, and differ only in their `TurnIO`.
 
     propose     append the submitted commands to the leader's log, or forward them to the leader
-    complete    for each `Ready`: send -> write -> sync -> acknowledge -> apply
+    complete    for each `Ready`: send -> write -> start a sync -> apply
                 then, once: reply
+    on_synced   acknowledge what the sync has made durable
 
-On a slow disk, a turn also replies before its first `Ready`. Forwarded commands and the leader's results do
-not depend on this node's sync, and would otherwise each wait for it.
+No turn waits for a sync. While one is pending, turns continue, and their writes share the next sync.
 
 Invariants, each with a mutant in `tests/simulation/sim/mutants/turn.py`:
 
-- No vote or acknowledgment is sent, and no entry is applied, before the `Ready`'s write is as durable as
-  `Ready.sync` requires (Raft paper, figure 2). The core learns of a sync only after it has completed.
+- No vote or acknowledgment is sent before the sync that covers it has completed (Raft paper, figure 2). The
+  core learns of a sync only then.
 - The disk records a feature level before it receives an entry of that level.
 - A snapshot that replaces the state is recorded on disk before any later entry is written or applied.
 - No reply is delivered before the ACL changes that the turn has applied are enforced.
@@ -45,14 +45,7 @@ class TurnIO(ABC):
     """The clock, network, disk and clients of one node, as a turn uses them.
 
     An exception from any method abandons the turn, so the process must then exit.
-
-    A sync may block, or finish later. In the second case, `write` or `sync` returns False, and the runtime
-    calls `TurnDriver.on_synced` once the data is durable. It must not start another turn in between.
     """
-
-    @abstractmethod
-    def read_clock_ms(self) -> int:
-        """Return the monotonic time, including the time that this turn has taken so far."""
 
     # --- peers -----------------------------------------------------------------------------------
 
@@ -71,14 +64,15 @@ class TurnIO(ABC):
     # --- disk ------------------------------------------------------------------------------------
 
     @abstractmethod
-    def write(
-        self, hard_state: HardState | None, entries: tuple[Entry, ...], *, sync: bool
-    ) -> bool:
-        """Write one batch, and with `sync` make all writes durable. Return False while still syncing."""
+    def write(self, hard_state: HardState | None, entries: tuple[Entry, ...]) -> None:
+        """Write to the log, without waiting for the disk. The next `sync` makes it durable."""
 
     @abstractmethod
     def sync(self) -> bool:
-        """Make all writes durable. Return False while still syncing."""
+        """Start to make all writes so far durable, and return whether they already are.
+
+        If not, the runtime calls `TurnDriver.on_synced` once they are, between two turns.
+        """
 
     def is_log_durable(self) -> bool:
         """Return whether synced writes will survive a restart. They do not if the log was deleted."""
@@ -86,7 +80,7 @@ class TurnIO(ABC):
 
     @abstractmethod
     def install_snapshot(self, meta: SnapshotMeta) -> None:
-        """Durably replace the log with a received snapshot."""
+        """Replace the log with a received snapshot. Like `write`, this does not wait for the disk."""
 
     @abstractmethod
     def persist_resync(self, meta: SnapshotMeta) -> None:
@@ -128,8 +122,8 @@ class TurnDriver:
     def __init__(self, node: Node, io: TurnIO) -> None:
         self._node = node
         self._io = io
-        self._syncing: Ready | None = None
-        """The `Ready` whose sync the turn is waiting for."""
+        self._awaiting_sync: tuple[Message, ...] = ()
+        """The messages to send when the pending sync has completed."""
         self._persisted_level = levels.FIRST
         """The highest feature level that this process has recorded on disk."""
         self._enforced_acl_index = node.table.users.changed_at
@@ -139,7 +133,6 @@ class TurnDriver:
 
     def propose(self, now_ms: int, unix_ms: int) -> None:
         """Start a turn: propose the submitted commands, or forward them to the leader."""
-        assert self._syncing is None, "the previous turn is still waiting for its sync"
         self._node.start_turn(now_ms, unix_ms)
         resynced = self._node.recovery.take_resynced_snapshot()
         if resynced is not None:
@@ -147,32 +140,20 @@ class TurnDriver:
             # The discarded state may have had other rules at the same index.
             self._enforced_acl_index = _UNKNOWN
 
-    def complete(self) -> bool:
-        """Process the pending work, and reply. Return False if the turn is waiting for `on_synced`."""
-        assert self._syncing is None, "no reply may precede the sync that the turn is waiting for"
-        if self._node.disks.is_slow and self._node.has_ready():
-            self._reply()
-        if not self._drain():
-            return False
-        if self._announce_losses() and not self._drain():
-            return False
+    def complete(self) -> None:
+        """Process the pending work, and reply."""
+        self._drain()
+        if self._announce_losses():
+            self._drain()
         self._reply()
-        return True
 
-    def sync_deferred(self) -> None:
-        """Sync the entries that a leader left unsynced (see `Ready.sync`). Call this on every tick."""
-        if self._node.core.has_unsynced and self._io.sync():
-            self._node.core.mark_synced()
-
-    def on_synced(self) -> bool:
-        """Continue after a sync that did not block. Return whether a turn must now `complete`."""
-        ready, self._syncing = self._syncing, None
-        # The sync came from `sync_deferred`, so no turn is waiting for it.
-        if ready is None:
-            self._node.core.mark_synced()
-            return False
-        self._acknowledge_and_apply(ready)
-        return True
+    def on_synced(self) -> None:
+        """Acknowledge the writes of the sync that has just completed. A turn must follow."""
+        self._node.on_synced()
+        messages, self._awaiting_sync = self._awaiting_sync, ()
+        # Votes and acknowledgments promise durability, so they are dropped if the log was deleted.
+        if self._io.is_log_durable():
+            self._io.send(messages)
 
     def send_snapshot(self, peer_id: NodeId) -> None:
         """Send the newest snapshot to a peer, unless it may contain an incorrect state."""
@@ -184,43 +165,34 @@ class TurnDriver:
 
     # --- the steps, in order ---------------------------------------------------------------------
 
-    def _drain(self) -> bool:
-        """Process each `Ready`, within the turn's apply budget. Return False if one is still syncing."""
-        node = self._node
-        while node.has_ready():
-            if node.is_apply_budget_spent and not node.renew_apply_budget(self._io.read_clock_ms()):
-                break
+    def _drain(self) -> None:
+        """Process each `Ready`, within the turn's apply budget."""
+        node, io = self._node, self._io
+        while node.has_ready() and not node.is_apply_budget_spent:
             ready = node.ready()
             # Appends go first, so that the followers write in parallel with the leader (thesis 10.2.1).
-            self._io.send(ready.send_now)
-            if not self._persist(ready):
-                self._syncing = ready
-                return False
-            self._acknowledge_and_apply(ready)
-        return True
+            if ready.send_now and (node.core.is_leader or io.is_log_durable()):
+                io.send(ready.send_now)
+            self._write(ready)
+            if ready.sync:
+                self._awaiting_sync = ready.send_after_persist
+                if io.sync():
+                    self.on_synced()
+            io.apply(ready)
+            for peer_id in ready.snapshot_requests:
+                self.send_snapshot(peer_id)
 
-    def _persist(self, ready: Ready) -> bool:
-        """Write the snapshot, hard state and entries. Return False if they are still syncing."""
-        assert ready.sync or ready.hard_state is None, "a changed term or vote must be synced"
-        assert ready.sync or not ready.send_after_persist, "an acknowledgment needs a sync"
+    def _write(self, ready: Ready) -> None:
+        """Write the snapshot, hard state and entries."""
         if ready.installed is not None:
             self._io.install_snapshot(ready.installed)
-        if not (ready.entries or ready.sync):  # a changed hard state always needs a sync
-            return True
+        if not ready.entries and ready.hard_state is None:
+            return
         level = self._node.core.configuration.level
         if ready.entries and level > self._persisted_level:
             self._io.persist_level(level)
             self._persisted_level = level
-        return self._io.write(ready.hard_state, ready.entries, sync=ready.sync)
-
-    def _acknowledge_and_apply(self, ready: Ready) -> None:
-        """Finish a `Ready` whose write is complete."""
-        # Votes and acknowledgments promise durability, so they are dropped if the log was deleted.
-        if self._io.is_log_durable():
-            self._io.send(ready.send_after_persist)
-        self._io.apply(ready)
-        for peer_id in ready.snapshot_requests:
-            self.send_snapshot(peer_id)
+        self._io.write(ready.hard_state, ready.entries)
 
     def _announce_losses(self) -> bool:
         """Queue the commit index for the followers if a lock has expired or was broken. Return whether so.

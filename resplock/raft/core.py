@@ -8,8 +8,8 @@ Pure and deterministic: no sockets, disks, clocks or threads, and no randomness 
 
     while core.has_ready():
         ready = core.ready()           process in the order that `Ready` specifies
-        ...                            other calls are allowed in between
         core.advance()                 report that the Ready was processed
+    core.on_synced()                   when the sync that a Ready has started is complete
 
 The package docstring lists the modules that implement the protocol.
 """
@@ -85,6 +85,9 @@ class RaftCore(Replica):
       still votes and acknowledges entries. It campaigns only after a long time without a leader, because it
       may have entries that the others lack; `Node` then transfers leadership.
     - `is_suspended`: whether applying entries is paused.
+    - `is_stalled`: whether the pending sync is overdue. The server then acts as if the sync had blocked it:
+      its timers stop, and it sends neither heartbeats nor replies to them. The others therefore replace it,
+      unless their disks are stalled too. A leader that is transferring leadership continues.
     - `grace_ticks`: by peer, how much longer than usual it may be silent, because its syncs are slow. A
       leader waits that much longer before it steps down, a follower before it campaigns, and a voter before
       it starts another election. A lease is unaffected.
@@ -94,7 +97,8 @@ class RaftCore(Replica):
       which may have been this server.
     - `leader_commit_index`: the commit index in the last message from a leader.
 
-    `quorum_first`, `is_degraded`, `is_suspended`, `grace_ticks` and `vote_ticks` may be set at any time.
+    `quorum_first`, `is_degraded`, `is_suspended`, `is_stalled`, `grace_ticks` and `vote_ticks` may be set at
+    any time.
     """
 
     __slots__ = ()
@@ -203,6 +207,8 @@ class RaftCore(Replica):
 
     def tick(self) -> None:
         """Advance the election and heartbeat timers by one tick."""
+        if self.is_silent:
+            return
         self.now += 1
         if self.role is Role.LEADER:
             replication.tick(self)
@@ -470,8 +476,8 @@ class RaftCore(Replica):
         log = self.log
         return self.outstanding_ready is None and bool(
             log.has_unwritten
-            or (log.commit_index > log.applied_index and not self.is_suspended)
-            or self.to_send_after_persist
+            or (log.commit_index > log.applied_index and self.appliable_index > log.applied_index)
+            or (not self.is_syncing and (self.sync_due or self.to_send_after_persist))
             or self.appends_due
             or self.heartbeat_due
             or self.to_send_now
@@ -492,19 +498,22 @@ class RaftCore(Replica):
             replication.flush(self)
         log = self.log
         hard_state = self.unsaved_hard_state()
-        self.persisting = log.unwritten()
-        committed = () if self.is_suspended else log.to_apply(self.config.committed_bytes_max)
+        entries = log.take_unwritten() if log.has_unwritten else ()
+        if hard_state is not None or self.installed is not None or (entries and self.must_sync()):
+            self.sync_due = True
+        committed = log.to_apply(self.appliable_index, self.config.committed_bytes_max)
         # Only the first entry is certain to be applied: see `advance`.
         applied = Index(committed[0].last) if committed else log.applied_index
-        send_now, send_after_persist = self.take_messages(hard_state)
+        send_now = self.take_immediate_messages()
+        sync = not self.is_syncing and (self.sync_due or bool(self.to_send_after_persist))
         reads, lost = self.reads.take(applied) if self.reads.pending else ((), ())
         self.outstanding_ready = Ready(
             send_now=send_now,
             installed=self.installed,
             hard_state=hard_state,
-            entries=self.persisting,
-            sync=self.must_sync(hard_state, send_after_persist),
-            send_after_persist=send_after_persist,
+            entries=entries,
+            sync=sync,
+            send_after_persist=self.start_sync() if sync else (),
             committed=committed,
             reads=reads,
             reads_lost=lost,
@@ -523,14 +532,8 @@ class RaftCore(Replica):
         ready = self.outstanding_ready
         assert ready is not None, "no Ready is outstanding: call ready() first"
         self.outstanding_ready = None
-        # The stored log now starts at the snapshot, unless an even newer one was accepted meanwhile.
-        if ready.installed is not None and self.installed is None:
+        if ready.installed is not None:
             self.log.mark_reader_valid()
-        if self.persisting:
-            self.log.mark_written(self.persisting)
-            self.persisting = ()
-        if ready.sync:
-            self.mark_synced()
         if done := ready.committed[:applied]:
             self._release_uncommitted_bytes(done)
             self.log.mark_applied(done)
@@ -544,31 +547,54 @@ class RaftCore(Replica):
             self.reads.requeue([read for read in ready.reads if read.index > at])
 
     @property
+    def appliable_index(self) -> Index:
+        """The index up to which entries may be applied now.
+
+        A follower applies only entries that it has synced, so that after a crash, its log shows which
+        entries it cannot have applied (spec/recovery-rules.md).
+        """
+        log = self.log
+        if self.is_suspended:
+            return log.applied_index
+        if self.role is Role.LEADER:
+            return log.commit_index
+        return Index(min(log.commit_index, log.stable_index))
+
+    # --- syncs -----------------------------------------------------------------------------------
+
+    @property
     def has_unsynced(self) -> bool:
-        """Whether any written entries are not yet known to be durable. See `Ready.sync`."""
+        """Whether any written entries are not yet known to be durable."""
         return self.log.stable_index < self.log.written_index
 
-    def mark_synced(self) -> None:
-        """Report that all entries written so far are durable, including those of Readys without `sync`."""
-        if self.log.stable_index == self.log.written_index:
-            return
-        self.log.mark_synced()
-        if self.role is Role.LEADER:
-            replication.advance_commit(self)
-
-    def must_sync(
-        self, hard_state: HardState | None, send_after_persist: tuple[Message, ...]
-    ) -> bool:
-        """Return whether the Ready's hard state or messages need a sync, or a commit needs the local disk.
+    def must_sync(self) -> bool:
+        """Return whether new entries need a sync now, because a commit needs the local disk.
 
         A leader does not count toward the quorum for entries that it has not synced. If the reachable
         followers form a quorum by themselves, nothing waits for the leader's sync.
         """
-        if hard_state is not None or send_after_persist:
-            return True
-        if not self.persisting:
-            return False
         return self.role is not Role.LEADER or not replication.followers_are_quorum(self)
+
+    def sync_deferred(self) -> None:
+        """Have a `Ready` sync the entries for which `must_sync` was false. Call this regularly."""
+        if self.log.syncing_index < self.log.written_index:
+            self.sync_due = True
+
+    def start_sync(self) -> tuple[Message, ...]:
+        """Record that a sync of all writes so far starts. Return the messages that wait for it."""
+        self.log.start_sync()
+        self.syncing_hard_state, self.sync_due = self.saved_hard_state, False
+        messages = tuple(self.to_send_after_persist)
+        self.to_send_after_persist.clear()
+        return messages
+
+    def on_synced(self) -> None:
+        """Report that the pending sync has completed."""
+        assert self.syncing_hard_state is not None, "no sync is pending"
+        self.synced_hard_state, self.syncing_hard_state = self.syncing_hard_state, None
+        self.log.finish_sync()
+        if self.role is Role.LEADER and self.log.stable_index > self.log.commit_index:
+            replication.advance_commit(self)
 
     def unsaved_hard_state(self) -> HardState | None:
         """Return the term and vote if they have changed since the last Ready."""
@@ -577,21 +603,20 @@ class RaftCore(Replica):
         self.saved_hard_state = HardState(self.term, self.vote)
         return self.saved_hard_state
 
-    def take_messages(
-        self, hard_state: HardState | None
-    ) -> tuple[tuple[Message, ...], tuple[Message, ...]]:
-        """Return the messages to send now, and the messages to send after the batch is durable.
+    def take_immediate_messages(self) -> tuple[Message, ...]:
+        """Return the messages to send now.
 
-        If the hard state changed, even a leader's messages wait for the sync. Otherwise the leader could
-        crash, forget its term, and lead the same term again with different entries. This only arises for a
-        sole voter with learners.
+        They all wait while the hard state is not durable. Otherwise, a sole voter with learners could crash,
+        forget its term, and lead the same term again with different entries.
         """
-        if not (self.to_send_now or self.to_send_after_persist):
-            return (), ()
-        now, after = tuple(self.to_send_now), tuple(self.to_send_after_persist)
+        if not self.to_send_now:
+            return ()
+        messages = tuple(self.to_send_now)
         self.to_send_now.clear()
-        self.to_send_after_persist.clear()
-        return (now, after) if hard_state is None else ((), now + after)
+        if self.is_hard_state_synced:
+            return messages
+        self.to_send_after_persist.extend(messages)
+        return ()
 
     def _release_uncommitted_bytes(self, committed: tuple[Entry, ...]) -> None:
         """Subtract this term's applied entries from `uncommitted_bytes`."""

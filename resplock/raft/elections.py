@@ -45,6 +45,9 @@ from resplock.types import Index, NodeId, Term, TimestampMs
 
 def tick(replica: Replica) -> None:
     """Advance the election timer on a server that is not the leader."""
+    # No vote or request for votes can be sent before the sync ends, and the leader's disk may be as slow.
+    if replica.is_syncing:
+        return
     replica.election_elapsed += 1
     leader_id = replica.leader_id
     grace = voter_grace(replica) if leader_id is None else replica.grace_ticks.get(leader_id, 0)

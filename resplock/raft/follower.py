@@ -18,7 +18,7 @@ from resplock.raft.entries import Entry
 from resplock.raft.messages import AppendReply, AppendRequest, Heartbeat, HeartbeatReply
 from resplock.raft.replica import Replica
 from resplock.raft.roles import Role
-from resplock.types import Index, Term, TimestampMs
+from resplock.types import Index, NodeId, Term, TimestampMs
 
 
 def on_heartbeat(replica: Replica, message: Heartbeat) -> None:
@@ -32,12 +32,15 @@ def on_heartbeat(replica: Replica, message: Heartbeat) -> None:
     # Stale disk detection needs to know when this server first has, or again has, all committed entries.
     if not replica.was_caught_up or replica.has_stale_log:
         stale_disk.on_leader_commit(replica, end, term)
-    replica.send(
+    if replica.is_silent:
+        return
+    # The reply does not wait for a sync, so neither do reads and leases.
+    replica.send_now(
         HeartbeatReply(
             replica.term,
             replica.id,
             message.from_id,
-            replica.verified_index,
+            min(replica.verified_index, replica.log.stable_index),
             message.round,
             replica.config.promise_ms if replica.config.lease else 0,
         )
@@ -65,9 +68,7 @@ def on_append(replica: Replica, message: AppendRequest) -> None:
     _merge_entries(replica, entries)
     verified = Index(entries[-1].last) if entries else matched_index
     commit(replica, Index(message.commit_index), verified)
-    replica.send(
-        AppendReply(replica.term, replica.id, message.from_id, True, replica.verified_index)
-    )
+    _acknowledge(replica, message.from_id)
 
 
 def _extend(replica: Replica, message: AppendRequest) -> None:
@@ -77,9 +78,15 @@ def _extend(replica: Replica, message: AppendRequest) -> None:
             return
         replica.append(entry)
     commit(replica, Index(message.commit_index), replica.log.last_index)
-    replica.send(
-        AppendReply(replica.term, replica.id, message.from_id, True, replica.verified_index)
-    )
+    _acknowledge(replica, message.from_id)
+
+
+def _acknowledge(replica: Replica, leader_id: NodeId) -> None:
+    """Acknowledge the verified prefix after the next sync. One reply covers all appends until then."""
+    queued = replica.to_send_after_persist
+    if queued and isinstance(last := queued[-1], AppendReply) and last.accepted:
+        queued.pop()
+    replica.send(AppendReply(replica.term, replica.id, leader_id, True, replica.verified_index))
 
 
 def _can_append_after(replica: Replica, matched_index: Index, entry: Entry) -> bool:

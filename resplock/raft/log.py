@@ -1,6 +1,6 @@
 """One server's Raft log: recent entries are in memory, and older ones are read through a `LogReader`.
 
-Pure. This module never writes to disk: `unwritten` returns the entries that the runtime must write next.
+Pure. This module never writes to disk: `take_unwritten` returns the entries that the runtime must write next.
 
         base             applied            commit             last
     ------|-----------------|------------------|-----------------|
@@ -11,8 +11,8 @@ Pure. This module never writes to disk: `unwritten` returns the entries that the
 
 Invariants:
 
-- `base <= applied_index <= commit_index <= last_index` and `stable_index <= written_index <= last_index`.
-  Each of these is the last index of an entry.
+- `base <= applied_index <= commit_index <= last_index` and
+  `stable_index <= syncing_index <= written_index <= last_index`. Each of these is the last index of an entry.
 - `tail` is the contiguous suffix of the log that starts at `tail_first`. It holds every unwritten entry. It
   also holds every unapplied entry, except for entries found on disk at startup or evicted while applying was
   suspended or behind. The reader's entries from `tail_first` on are duplicates or obsolete, and never read.
@@ -64,6 +64,7 @@ class RaftLog:
         "last_term",
         "last_timestamp_ms",
         "stable_index",
+        "syncing_index",
         "tail",
         "tail_first",
         "written_index",
@@ -74,6 +75,8 @@ class RaftLog:
         self.base = reader.snapshot
         """The metadata of the latest snapshot. The log holds every entry after it."""
         self.last_index = self.stable_index = self.written_index = reader.last_index
+        self.syncing_index = self.stable_index
+        """What `stable_index` becomes when the pending sync completes."""
         self.applied_index = self.commit_index = Index(max(applied, self.base.index))
         assert self.commit_index <= self.last_index, "applied entries are not in the log"
         self.tail: list[Entry] = []
@@ -181,6 +184,8 @@ class RaftLog:
         del self.tail[position:]
         self._unwritten_position = min(self._unwritten_position, position)
         self.written_index = Index(min(self.written_index, first - 1))
+        # The pending sync makes the dropped entries durable, not those that replace them.
+        self.syncing_index = Index(min(self.syncing_index, first - 1))
         self.stable_index = Index(min(self.stable_index, first - 1))
         self.last_index = Index(first - 1)
         self._reload_last_entry()
@@ -193,7 +198,7 @@ class RaftLog:
         self.base = meta
         self._is_reader_stale = True
         self.last_index = self.stable_index = self.written_index = Index(meta.index)
-        self.commit_index = self.applied_index = self.last_index
+        self.commit_index = self.applied_index = self.syncing_index = self.last_index
         self.tail_first = Index(meta.index + 1)
         self._reload_last_entry()
 
@@ -214,29 +219,19 @@ class RaftLog:
     def has_unwritten(self) -> bool:
         return self._unwritten_position < len(self.tail)
 
-    def unwritten(self) -> tuple[Entry, ...]:
-        """Return the entries that are not yet written. They may overwrite a suffix of the log on disk."""
-        return tuple(self.tail[self._unwritten_position :])
+    def take_unwritten(self) -> tuple[Entry, ...]:
+        """Return the entries to write, and count them as written. They may replace a suffix of the log."""
+        entries = tuple(self.tail[self._unwritten_position :])
+        self._unwritten_position, self.written_index = len(self.tail), self.last_index
+        return entries
 
-    def mark_written(self, entries: tuple[Entry, ...]) -> None:
-        """Mark `entries`, as returned by `unwritten`, as written. They are durable only after `mark_synced`.
+    def start_sync(self) -> None:
+        """Record that a sync has started. It does not cover entries that are written later."""
+        self.syncing_index = self.written_index
 
-        The log may have been truncated in the meantime. If the last entry still has the same position, term
-        and index, all earlier entries are unchanged too (log matching, Raft paper, 5.3). Otherwise nothing is
-        marked, and the next `unwritten` starts at the same point or earlier.
-        """
-        last = entries[-1]
-        position = self._unwritten_position + len(entries) - 1
-        if position >= len(self.tail):
-            return
-        found = self.tail[position]
-        if found.last == last.last and found.term == last.term:
-            self._unwritten_position = position + 1
-            self.written_index = Index(last.last)
-
-    def mark_synced(self) -> None:
-        """Mark all written entries as durable."""
-        self.stable_index = self.written_index
+    def finish_sync(self) -> None:
+        """Mark the entries that the pending sync covers as durable."""
+        self.stable_index = self.syncing_index
 
     # --- commit and apply ------------------------------------------------------------------------
 
@@ -245,21 +240,19 @@ class RaftLog:
         assert self.commit_index <= end <= self.last_index
         self.commit_index = end
 
-    def to_apply(self, bytes_max: int) -> tuple[Entry, ...]:
-        """Return the next committed entries, about `bytes_max`, and at least one if there are any."""
-        commit_index = self.commit_index
-        if self.applied_index == commit_index:
+    def to_apply(self, end: Index, bytes_max: int) -> tuple[Entry, ...]:
+        """Return the next committed entries up to `end`, about `bytes_max`, and at least one if any exist."""
+        assert end <= self.commit_index
+        if self.applied_index >= end:
             return ()
         first = Index(self.applied_index + 1)
         if first >= self.tail_first:
-            return self._from_tail(self._apply_position, commit_index, bytes_max)
-        return self._from_reader(first, commit_index, bytes_max)
+            return self._from_tail(self._apply_position, end, bytes_max)
+        return self._from_reader(first, end, bytes_max)
 
     def mark_applied(self, entries: tuple[Entry, ...]) -> None:
         """Mark `entries`, as returned by `to_apply`, as applied."""
         last = Index(entries[-1].last)
-        if last <= self.applied_index:
-            return  # a snapshot replaced the log meanwhile
         assert entries[0].first == self.applied_index + 1
         self.applied_index = last
         if last >= self.tail_first:

@@ -74,6 +74,7 @@ class Progress:
 
     __slots__ = (
         "acked_round",
+        "checked_at",
         "id",
         "is_verifying_match",
         "is_withheld",
@@ -106,6 +107,8 @@ class Progress:
         """Whether a probe is awaiting its reply. Used only in PROBE."""
         self.last_active = now
         """The leader's tick at which it last heard from the follower."""
+        self.checked_at = -1
+        """The leader's tick at which it last checked whether a message to the follower was lost."""
         self.is_verifying_match = False
         """Whether the follower has rejected an append at `match_index` once, and is being rechecked."""
         self.is_withheld = False

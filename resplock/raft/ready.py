@@ -3,21 +3,17 @@
 Pure. The runtime must process the fields in this order (Raft paper, figure 2: persist before replying; thesis
 10.2.1: the leader may write in parallel with its followers), which `resplock.node.turn` implements:
 
-    send_now             send immediately, before or during the next three steps
+    send_now             send immediately
     installed            discard the log, and restart it after this durable, verified snapshot
-    hard_state, entries  write together, in ONE batch
-    sync                 if set, make this write and all earlier writes durable
-    send_after_persist   send only after the previous steps
+    hard_state, entries  write, so that the `LogReader` shows them; they need not be durable yet
+    sync                 if set, start to make this write and all earlier writes durable
     committed            apply to the state machine, after loading `installed` if it is set
     reads                serve from the resulting state
     then call RaftCore.advance()
 
-Messages in `send_after_persist` may depend on this Ready's write. Messages in `send_now` depend only on
-earlier writes.
-
-A Ready has entries but no `sync` only on a leader whose followers form a quorum without it. Followers sync
-before they acknowledge, so committed entries are still durable on a quorum. The runtime must sync by the next
-tick and call `RaftCore.mark_synced`. Until then, the leader does not count itself toward the quorum.
+Syncs are asynchronous, like etcd's storage writes. When one has completed, before or after `advance`, the
+runtime calls `RaftCore.on_synced` and sends `send_after_persist`. Until then, the core produces further
+Readys, but none with `sync`. Their writes, and the messages that depend on them, wait for the next sync.
 """
 
 from __future__ import annotations
@@ -73,21 +69,20 @@ class Ready:
         snapshot_requests: tuple[NodeId, ...] = (),
     ) -> None:
         self.send_now = send_now
-        """Appends and heartbeats, from a leader whose term is durable."""
+        """Appends, heartbeats and heartbeat replies. They depend only on what is already durable."""
         self.installed = installed
-        """The snapshot accepted by `RaftCore.install_snapshot`. That method may accept a newer snapshot
-        before this one is installed.
-        """
+        """The snapshot accepted by `RaftCore.install_snapshot`."""
         self.hard_state = hard_state
         """The term and vote; None if they have not changed."""
         self.entries = entries
         """Contiguous entries to write. They replace any stored entries at or after their first index."""
         self.sync = sync
         self.send_after_persist = send_after_persist
-        """Vote requests, votes and other replies, from a server in any role."""
+        """Vote requests, votes and acknowledgments, to send once this Ready's sync has completed."""
         self.committed = committed
-        """Entries to apply, exactly once and in log order. They are written locally, and durable on a
-        quorum."""
+        """Entries to apply, exactly once and in log order. They are durable on a quorum, and also locally
+        unless this server is the leader.
+        """
         self.reads = reads
         self.reads_lost = reads_lost
         """IDs of reads that failed because leadership was lost; retry them. Every ID that `read_index`

@@ -76,6 +76,7 @@ class Replica:
         "is_early_campaign_scheduled",
         "is_muted",
         "is_removal_reported",
+        "is_stalled",
         "is_suspended",
         "is_voter",
         "last_leader_contact",
@@ -92,7 +93,6 @@ class Replica:
         "membership",
         "now",
         "outstanding_ready",
-        "persisting",
         "pre_vote_yields",
         "progress",
         "quorum_first",
@@ -105,6 +105,9 @@ class Replica:
         "skips",
         "snapshot_requests",
         "stepped_down_at",
+        "sync_due",
+        "synced_hard_state",
+        "syncing_hard_state",
         "term",
         "term_start",
         "to_send_after_persist",
@@ -138,9 +141,13 @@ class Replica:
         self.events: deque[RaftEvent] = deque(maxlen=EVENTS_MAX)
         """Transitions that the runtime has not logged yet, oldest first."""
 
-        # Persistent state (figure 2). `saved_hard_state` is the hard state that was last handed out to be
-        # written.
+        # Persistent state (figure 2). A hard state is handed out to be written, then syncing, then synced.
         self.saved_hard_state: HardState = log.hard_state
+        self.syncing_hard_state: HardState | None = None
+        """The hard state that the pending sync covers; None if no sync is pending."""
+        self.synced_hard_state = self.saved_hard_state
+        self.sync_due = False
+        """Whether a write awaits a sync that has not started."""
         self.term = Term(self.saved_hard_state.term)
         self.vote: str = self.saved_hard_state.vote
         self.log = RaftLog(log, applied, config.tail_bytes_max)
@@ -177,6 +184,8 @@ class Replica:
         """Whether the local state machine is unusable, so another server should lead."""
         self.is_suspended = False
         """Whether applying entries is paused. Voting and replication continue."""
+        self.is_stalled = False
+        """Whether the pending sync is overdue; see `RaftCore`."""
         self.is_removal_reported = False
         """Whether a peer has reported this server's removal, which the local log does not show yet."""
 
@@ -201,10 +210,9 @@ class Replica:
 
         # Peer connections and early elections (see `links`).
         self.is_muted = False
-        """Whether the leader has lost contact with a quorum, but waits for followers that may be syncing.
-
-        It sends nothing meanwhile, so that followers whose replies do not reach it elect another leader as
-        early as if it had stepped down. No read or lease depends on this wait.
+        """Whether the leader is stalled, or has lost contact with a quorum but waits for followers that may
+        be syncing. It sends nothing meanwhile, so that the followers can elect another leader as early as if
+        it had stepped down. No read or lease depends on this wait.
         """
         self.links_down: set[NodeId] = set()
         """The disconnected peers. Never iterated, because set order is not deterministic."""
@@ -253,9 +261,7 @@ class Replica:
         self.to_send_after_persist: list[Message] = []
         self.snapshot_requests: list[NodeId] = []
         self.installed: SnapshotMeta | None = None
-        # The outstanding Ready, and its entries unless a snapshot has since replaced them.
         self.outstanding_ready: Ready | None = None
-        self.persisting: tuple[Entry, ...] = ()
 
         self.restart_election_timer()
         self.configuration_changed()
@@ -267,8 +273,25 @@ class Replica:
         self.to_send_after_persist.append(message)
 
     def send_now(self, message: Message) -> None:
-        """Queue a message that does not wait for a sync. Only for a leader whose term is durable."""
+        """Queue a message that waits for a sync only if the term or the vote is not durable yet."""
         self.to_send_now.append(message)
+
+    # --- syncs -----------------------------------------------------------------------------------
+
+    @property
+    def is_syncing(self) -> bool:
+        """Whether a `Ready` has started a sync that has not completed yet."""
+        return self.syncing_hard_state is not None
+
+    @property
+    def is_silent(self) -> bool:
+        """Whether this server must look failed to its peers, because its disk is stalled."""
+        return self.is_stalled and self.transferee is None
+
+    @property
+    def is_hard_state_synced(self) -> bool:
+        """Whether the hard state that was last handed out to be written is durable."""
+        return self.synced_hard_state is self.saved_hard_state
 
     # --- quorums ---------------------------------------------------------------------------------
 
@@ -340,8 +363,9 @@ class Replica:
         if term > self.term:
             self.term = term
             self.vote = NO_VOTE
-            # Drop queued replies from the earlier term. Before the next batch is durable, the new leader may
+            # Drop queued messages from the earlier term. Before the next batch is durable, the new leader may
             # truncate entries that they acknowledge.
+            self.to_send_now.clear()
             self.to_send_after_persist.clear()
         if leader_id is not None or self.role is not self.passive_role:
             self.restart_election_timer()

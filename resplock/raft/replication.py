@@ -66,7 +66,7 @@ def tick(replica: Replica) -> None:
     if replica.transferee is not None:
         continue_transfer(replica)
     if replica.config.check_quorum and not _has_quorum_contact(replica):
-        # A follower can announce its first slow sync only once that has ended.
+        # The first slow sync of a fast disk blocks its follower, which can announce it only afterward.
         if _has_quorum_contact(replica, sync_ticks=2 * replica.config.election_ticks):
             replica.is_muted = True
         else:
@@ -181,10 +181,12 @@ def flush(replica: Replica) -> None:
         start_read_round(replica)
     elif replica.heartbeat_due and replica.lease is not None:
         start_read_round(replica)  # the round ties each reply to a send time
-    if replica.is_muted:
+    if replica.is_muted or replica.is_stalled:
         # Drop what is due, or send everything that was dropped.
-        replica.is_muted = not _has_quorum_contact(replica)
-        replica.heartbeat_due = replica.appends_due = not replica.is_muted
+        was_muted = replica.is_muted
+        replica.is_muted = replica.is_silent or (was_muted and not _has_quorum_contact(replica))
+        if was_muted or replica.is_muted:
+            replica.heartbeat_due = replica.appends_due = not replica.is_muted
     if replica.heartbeat_due:
         replica.heartbeat_due = False
         _send_heartbeats(replica)
@@ -318,7 +320,9 @@ def on_heartbeat_reply(replica: Replica, message: HeartbeatReply) -> None:
     if message.match_index > progress.match_index:
         _on_match(replica, progress, Index(message.match_index))
     # `_on_match` may have committed this leader's own removal, which makes it step down.
-    if replica.role is Role.LEADER:
+    # Reads can start many rounds during one sync of the follower, so the check runs only once per tick.
+    if replica.role is Role.LEADER and progress.checked_at < replica.now:
+        progress.checked_at = replica.now
         _recover_lost_messages(replica, progress, Index(message.match_index))
 
 

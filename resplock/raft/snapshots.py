@@ -67,13 +67,12 @@ def resume_applying(replica: Replica, meta: SnapshotMeta) -> bool:
 
 
 def _replace_log(replica: Replica, meta: SnapshotMeta) -> None:
-    """Replace the log with the snapshot, and disregard any entries that are being written."""
+    """Replace the log with the snapshot."""
     replica.log.reset_to_snapshot(meta)
     replica.membership.reset(Index(meta.index), meta.configuration)
     # Drop all SKIP entries, along with the log that held them.
     replica.skips.truncate(Index(0))
     replica.installed = meta
-    replica.persisting = ()
     replica.configuration_changed()
 
 

@@ -4,10 +4,8 @@ I/O layer. Everything here runs on the event loop. Connections submit commands a
 command schedules a turn, which runs after all readable sockets have been read, and normally makes one log
 entry, one synced write and one pass of replies. `resplock.node.turn` defines the order of its steps.
 
-The sync blocks the event loop, because a handoff to a thread costs more than the overlap saves, even though
-the thread releases the GIL. Meanwhile, new commands collect in the sockets, which provides group commit. If
-the followers form a quorum without the leader, the leader can defer its sync to the next tick, off the
-critical path; see `resplock.raft.ready`.
+A sync runs in a thread, and turns continue meanwhile. Their entries share the next sync, which provides group
+commit. Only a fast disk syncs on the event loop; `resplock.node.pacing` decides that.
 
 An error that leaves the node's state partially updated exits the process. An error while sending to one
 client or peer is logged and closes only that connection.
@@ -17,6 +15,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from time import monotonic_ns
 from typing import Final, Protocol, final
 
@@ -68,14 +67,6 @@ _IDLE_THRESHOLD_MS: Final = 10
 """The engine keeps its normal tick interval if the next deadline is within this time."""
 _POLL_INTERVAL_MS: Final = 50
 """The interval of `_poll`, which polls for background work."""
-_BATCH_DELAY_S: Final = 0.001
-"""How long commands are batched while commits are slow; see `Node.is_batching`."""
-_POSTPONEMENTS_MAX = 4
-"""How many times one turn may be postponed to read more from the sockets."""
-_POSTPONE_CLIENTS_MAX = 32
-"""With more clients than this, a fast sync is a small part of a turn's cost, so postponing does not help."""
-_COMMAND_US: Final = 16
-"""The approximate CPU time of a command. Postponing also helps while the commands cost less than the sync."""
 
 
 class _FutureClient:
@@ -172,10 +163,10 @@ class Engine(TurnIO):
         self._loop = asyncio.get_running_loop()
         self._scheduled = False
         self._turn_start_ns = 0
-        self._batched = 0
-        """The value of `node.submitted` when the current turn was last postponed."""
-        self._postponements = 0
-        # Bound once, so that a turn does not create these two method objects again.
+        self._is_serving = False
+        """Whether the engine is between `start` and `stop`. At other times, every sync blocks."""
+        # Bound once, so that a turn does not create these method objects again.
+        self._wake_callback: Callable[[], None] = self._wake_after_sync
         self._next_turn: Callable[[], None] = self._turn
         self._is_late_callback: Callable[[], bool] = self._is_late
         self._apply_deadline_ns = 0
@@ -234,6 +225,9 @@ class Engine(TurnIO):
         """Execute an operator's request. Its result is delivered to the client."""
         self.node.submit_admin(client, request)
         self.schedule()
+
+    def read_clock_ms(self) -> int:
+        return now_ms()
 
     def schedule(self) -> None:
         """Schedule a turn, which runs after all readable sockets have been read."""
@@ -323,9 +317,6 @@ class Engine(TurnIO):
 
     # --- TurnIO ----------------------------------------------------------------------------------
 
-    def read_clock_ms(self) -> int:
-        return now_ms()
-
     def send(self, messages: tuple[Message, ...]) -> None:
         if messages:
             for message in messages:
@@ -343,31 +334,45 @@ class Engine(TurnIO):
             if member.id == peer_id:
                 self.transfers.send(member, self.node.snapshots.start_send(peer_id))
 
-    def write(
-        self, hard_state: HardState | None, entries: tuple[Entry, ...], *, sync: bool
-    ) -> bool:
-        was_needed = bool(entries) or hard_state is not None or not self.log.is_synced
-        start_ns = monotonic_ns()
-        self.log.save(hard_state, entries, sync=sync)
-        if sync:
-            self._record_sync(start_ns, was_needed, has_hard_state=hard_state is not None)
-        return True  # the write has completed, because `save` blocks
-
-    def _record_sync(self, start_ns: int, was_needed: bool, *, has_hard_state: bool) -> None:
-        end_ns = monotonic_ns()
-        self.syncs.record(end_ns - start_ns)
-        # The reply to a heartbeat asks for a sync too, but usually finds nothing to write.
-        if was_needed:
-            # The vote file has a sync of its own.
-            duration_us = (end_ns - start_ns) // (2_000 if has_hard_state else 1_000)
-            duration_ms = duration_us // 1000
-            self.node.disks.update_mean(duration_us)
-            self.node.disks.record_sync(now_ms(), duration_ms)
-            if duration_ms >= limits.LONG_SYNC_MS:
-                self.long_syncs.record(duration_ms)
+    def write(self, hard_state: HardState | None, entries: tuple[Entry, ...]) -> None:
+        self.log.save(hard_state, entries, sync=False)
 
     def sync(self) -> bool:
-        return self.write(None, (), sync=True)
+        # A message that waits for a sync, such as a pre-vote, often finds nothing to write.
+        if self.log.is_synced:
+            return True
+        if self._is_serving and not self.node.pacing.should_sync_inline(now_ms()):
+            self.log.start_sync(self._wake_callback)
+            return False
+        self.log.sync()
+        self._record_sync()
+        return True
+
+    def _wake_after_sync(self) -> None:
+        """Runs in the sync thread."""
+        with suppress(RuntimeError):  # the loop has closed
+            self._loop.call_soon_threadsafe(self._finish_sync)
+
+    def _finish_sync(self) -> None:
+        """Acknowledge the writes of the sync thread, before a turn that may be postponed."""
+        if not self.node.core.is_syncing:
+            return  # `stop` has waited for it
+        try:
+            self.log.finish_sync()
+            self._record_sync()
+            self._driver.on_synced()
+        except Exception as error:
+            self._fatal(error)
+            raise
+        self._watchdog.beat()
+        self.schedule()
+
+    def _record_sync(self) -> None:
+        duration_ns = self.log.sync_ns
+        self.syncs.record(duration_ns)
+        self.node.disks.record_sync(now_ms(), duration_ns // 1000)
+        if duration_ns >= limits.LONG_SYNC_MS * 1_000_000:
+            self.long_syncs.record(duration_ns // 1_000_000)
 
     def is_log_durable(self) -> bool:
         return self.log.missing is None
@@ -406,7 +411,8 @@ class Engine(TurnIO):
     def enforce_acl(self) -> None:
         # A leader can apply entries that only its followers have synced. After a power loss, it must still
         # find these users in its log.
-        self._driver.sync_deferred()
+        if self.node.table.users.changed_at > self.node.core.log.stable_index:
+            self.log.sync()
         self._listener.on_users_changed()
 
     def deliver(self, replies: Replies) -> None:
@@ -452,6 +458,7 @@ class Engine(TurnIO):
 
     def start(self) -> None:
         """Start ticking."""
+        self._is_serving = True
         self.cluster_log.poll()
         self._tick_timer = self._loop.call_later(_TICK_S, self._tick)
 
@@ -492,28 +499,25 @@ class Engine(TurnIO):
         )
 
     def stop(self) -> None:
-        """Stop ticking, finish the pending turns, and sync the log."""
+        """Stop ticking, and finish the pending sync and turns."""
         if self._tick_timer is not None:
             self._tick_timer.cancel()
-        self._last_turn()
+        self._is_serving = False
+        self._finish_sync()
+        self.node.core.sync_deferred()
+        self._run_turn()
         # Apply the remaining committed entries, so that their clients get replies. A node that is still
         # replaying its log at startup does not finish that.
         while self.node.is_apply_budget_spent and not self.node.is_loading:
-            self._last_turn()
-        self._sync_deferred()
+            self._run_turn()
         self.cluster_log.poll()
         self.recovery.flush_log()
-
-    def _last_turn(self) -> None:
-        """Run a turn without postponing it."""
-        self._postponements = _POSTPONEMENTS_MAX
-        self._turn()
 
     def _tick(self) -> None:
         """Advance the node's clock and schedule the next tick, which comes later if the node is idle."""
         stamp_ms = now_ms()
-        self._watchdog.beat()
-        self._sync_deferred()
+        if not self.node.core.is_syncing:  # a hung disk must not keep the process alive
+            self._watchdog.beat()
         try:
             self.node.tick(stamp_ms)
         except Exception as error:
@@ -544,32 +548,27 @@ class Engine(TurnIO):
         self.cluster_log.log_handovers(self.node.priorities.unlogged)
         self._listener.on_tick()
         self.snapshots.applied_ns += self._applied_ns
-        self.node.apply_rate.record(self._applied_commands, self._applied_ns / 1e9)
+        self.node.pacing.apply_rate.record(self._applied_commands, self._applied_ns / 1e9)
         self._applied_ns = self._applied_commands = 0
         if self.snapshots.is_due and not self.snapshots.running:
             self.snapshots.start()
 
-    def _sync_deferred(self) -> None:
-        """Sync the entries that this leader has written without a sync, if any. A failure is fatal."""
-        try:
-            self._driver.sync_deferred()
-        except Exception as error:
-            self._fatal(error)
-            raise
-
     def _turn(self) -> None:
         self._scheduled = False
-        node = self.node
-        if self._should_postpone():
+        if self.node.pacing.should_postpone_turn():
             self.schedule()
-            return
+        else:
+            self._run_turn()
+
+    def _run_turn(self) -> None:
+        node = self.node
         self._turn_start_ns, stamp_ms = monotonic_ns(), now_ms()
         try:
             for peer_id in self.peers.congested_peers():
                 node.link_congested(peer_id)
             self._driver.propose(stamp_ms, unix_ms())
             self.latencies.record_started(node.proposals.added, self._turn_start_ns)
-            self._driver.complete()  # always completes, because `write` blocks
+            self._driver.complete()
         except Exception as error:
             self._fatal(error)
             raise
@@ -603,9 +602,9 @@ class Engine(TurnIO):
         """
         if self.node.has_pending_work:
             self.schedule()
-        elif self.node.is_batching and not self._will_propose:
+        elif not self._will_propose and (delay_ms := self.node.pacing.next_batch_ms):
             self._will_propose = True
-            self._loop.call_later(_BATCH_DELAY_S, self._propose_batched)
+            self._loop.call_later(delay_ms / 1000, self._propose_batched)
         if self._is_idle:
             self._shorten_idle(stamp_ms)
 
@@ -645,23 +644,3 @@ class Engine(TurnIO):
             self._applied_configuration.removed,
             self.node.required_peer_level,
         )
-
-    def _should_postpone(self) -> bool:
-        """Return whether to postpone the turn and read the sockets again, because commands keep arriving.
-
-        During a sync and its replies, clients send their next commands one by one. Without postponing, the
-        first command would get its own entry, and the others would wait for its sync. With postponing, most
-        share an entry: throughput rises by 6% with 16 connections, and by 9% with 16 connections at pipeline
-        depth 16. With syncs of 2 ms, it rises by 15% with 64 connections. A single client is never delayed.
-        """
-        batched = self.node.submitted
-        clients_max = max(_POSTPONE_CLIENTS_MAX, self.node.disks.mean_sync_us // _COMMAND_US)
-        if (
-            max(self._batched, 1) < batched <= clients_max
-            and self._postponements < _POSTPONEMENTS_MAX
-        ):
-            self._batched = batched
-            self._postponements += 1
-            return True
-        self._batched = self._postponements = 0
-        return False

@@ -153,11 +153,14 @@ def assess(
 
 
 def annotate_disk(health: Health, node: Node) -> Health:
-    """Return the health with a note about this node's disk, if it is slow or has recently had a long sync."""
+    """Return the health with a note about this node's disk, if it is slow, stalled or was recently."""
     disks = node.disks
     end_ms, duration_ms = disks.long_syncs[-1] if disks.long_syncs else (0, 0)
     age_ms = now_ms() - end_ms
-    if disks.is_outlier or disks.own.typical_ms >= limits.SLOW_SYNC_MS:
+    if node.core.is_stalled:
+        problem = f"its disk is stalled: a sync has been pending for {node.stall.pending_ms} ms"
+        alert = "ResplockDiskStalls"
+    elif disks.is_outlier or disks.own.typical_ms >= limits.SLOW_SYNC_MS:
         problem = f"its disk is slow: a sync takes about {disks.own.typical_ms} ms"
         if disks.is_outlier:
             problem += ", so clients should use the other nodes"
@@ -168,7 +171,7 @@ def annotate_disk(health: Health, node: Node) -> Health:
     else:
         return health
     advice = f"check the disk of {node.core.id}: see {alert} in docs/runbooks.md"
-    return _with_problem(health, problem, advice, disks.is_outlier)
+    return _with_problem(health, problem, advice, disks.is_outlier or node.core.is_stalled)
 
 
 def annotate_hashing(health: Health, node: Node) -> Health:

@@ -16,10 +16,7 @@ counts only in part, because a whole window can leave in one burst, however slow
 is at least five times a write's round trips (see docs/multi-site.md), so distance does not keep the window
 small.
 
-Growing takes several round trips, and on slow disks, an application that renews many locks cannot wait that
-long. So from the first long sync on, the window also has room for the writes that the nodes can apply during
-such a sync, up to one second. A node with CPU time to spare then has the full window, and any other adds at
-most that much to the delay.
+On slow disks, the window has further room; see `Pacing.write_window_room`.
 
 Invariant: while a connection waits, the node has unresolved commands, or `_admit` is scheduled.
 """
@@ -39,8 +36,6 @@ _QUANTUM_MIN: Final = 16
 """With fewer commands at a time, the system calls for their replies would dominate."""
 _SIZE_MIN: Final = 128
 """The room that the window has in addition, so that it can start and grow."""
-_SYNCS_PER_WRITE: Final = 4
-"""The syncs that a write can wait for; see docs/slow-disks.md."""
 
 
 @final
@@ -67,20 +62,8 @@ class WriteWindow:
 
     @property
     def _size(self) -> int:
-        size = _SIZE_MIN + self._departed + self._room_for_slow_disks()
+        size = _SIZE_MIN + self._departed + self._node.pacing.write_window_room
         return min(size, limits.WRITE_WINDOW_COMMANDS)
-
-    def _room_for_slow_disks(self) -> int:
-        """Return this node's share of the writes that the nodes can apply during the longest recent sync."""
-        node = self._node
-        # A stall stays on record after it has ended, and must not lift the bound on the delay.
-        sync_ms = min(node.disks.longest_needed_ms, 2 * limits.LONG_SYNC_MS)
-        # Every period covers four syncs of this length. A CPU quota makes some syncs appear as long.
-        excess_ms = sync_ms - node.settings.election_timeout_ms // _SYNCS_PER_WRITE
-        if excess_ms <= 0:
-            return 0
-        nodes = max(len(node.core.configuration.voters), 1)
-        return node.apply_rate.commands_in(excess_ms / 1000) // nodes
 
     @property
     def quantum(self) -> int:
@@ -122,8 +105,7 @@ class WriteWindow:
 
     def _has_room(self) -> bool:
         node, charges, now_s = self._node, self._charges, monotonic()
-        syncs_ms = _SYNCS_PER_WRITE * node.disks.slowest_ms
-        period_s = (node.settings.election_timeout_ms + syncs_ms) / 1000
+        period_s = node.pacing.write_window_period_ms / 1000
         # Redirected commands give their sequence numbers back, so `resolved` may never reach a charge.
         is_idle = node.resolved == node.next_sequence
         while charges and (is_idle or charges[0][0] <= node.resolved):

@@ -3,6 +3,8 @@
 I/O layer.
 
     log               a node's durable Raft log
+    log_write         the changes that one sync makes durable
+    sync_thread       runs a sync while the event loop continues
     records           the format of the log's keys and values in RocksDB
     rocks             the RocksDB wrapper, with the options and operations that the log needs
     wal               reads RocksDB's write-ahead log to detect corruption

@@ -1,13 +1,14 @@
 """A node's durable Raft log: its entries, its hard state, and the snapshot that the entries follow.
 
-I/O layer, blocking and single-threaded: the event loop calls `save` directly. A background thread only syncs
-the mark (a separate record of the last entry's position) and checks that the files still exist. Another one
-does the slow steps of `reclaim_space`.
+I/O layer. The event loop calls the methods. `save`, `install` and `compact` change the log in memory, and
+`sync` or `start_sync` makes those changes durable, the latter in a thread. A second thread syncs the mark (a
+separate record of the last entry's position) and checks that the files still exist. A third does the slow
+steps of `reclaim_space`.
 
 Invariants, verified when the log is opened (`resplock.server.disk.log_verification`):
 
-- A synced `save` returns only after its batch and all earlier batches are on disk. The term and vote reach
-  the vote file first.
+- A sync completes only after all changes from before its start are on disk. The term and vote reach the vote
+  file first.
 - RocksDB has at most one unsynced batch, the one being written. Otherwise, a power failure could keep a later
   batch but lose an earlier one, which would look like corruption of durable data.
 - Entries are contiguous: each starts right after its predecessor and records the predecessor's term.
@@ -61,6 +62,7 @@ from resplock.server.disk.log_verification import (
     read_records,
     verify_log,
 )
+from resplock.server.disk.log_write import LogWrite
 from resplock.server.disk.records import (
     ENTRIES_END,
     ENTRIES_START,
@@ -74,19 +76,16 @@ from resplock.server.disk.rocks import (
     AbandonedRocks,
     Rocks,
     log_options,
-    new_batch,
 )
 from resplock.server.disk.small_files import DAMAGE
 from resplock.server.disk.space import disk_space
+from resplock.server.disk.sync_thread import SyncThread
 from resplock.server.disk.vote_and_mark import MarkFile, VoteFile
 from resplock.server.reporting import logs
 from resplock.types import Index, Term
 
 TAIL_BYTES_MAX = 8 << 20
-"""The size limit of the in-memory cache of the newest entries, which the leader sends and applies next."""
-_UNWRITTEN_BYTES_MAX = TAIL_BYTES_MAX // 4
-"""The limit on bytes waiting for a sync. Unwritten entries are read from the tail, so they must fit."""
-
+"""The size limit of the in-memory cache of the newest entries. Unsynced entries may exceed it."""
 
 _log = structlog.get_logger(__name__)
 
@@ -136,10 +135,15 @@ class Log:
         self._last_term = found.last_term
         self._tail = _Tail()
         self._scrambler = Scrambler(secrets.token_bytes(SALT_BYTES))
-        self._unwritten = new_batch()
-        """The changes that are saved but not passed to RocksDB yet. `_write` writes and syncs them."""
-        self.is_synced = True
-        """Whether all saved data is written and synced."""
+        self._next_write = LogWrite()
+        """The changes for the next sync."""
+        self._running_write: LogWrite | None = None
+        """The changes that the sync thread has, until `finish_sync`."""
+        self._written_index = found.last_index
+        """The index up to which RocksDB has the log's entries, once the running write has completed."""
+        self._sync_thread: SyncThread | None = None
+        self.sync_ns = 0
+        """The duration of the latest sync."""
         self.missing: Path | None = None
         """A log file that was deleted or moved, or None. Once it is set, nothing is durable, so nothing may
         be acknowledged. The process keeps running, because its memory may be the last copy of the data.
@@ -196,7 +200,7 @@ class Log:
             found = verify_log(rocks, mark, vote, snapshots_directory(directory), accept_loss)
             log = cls(directory, rocks, mark, vote, found, write_buffer_bytes)
             log._repair(found)
-            log._start_mark_thread(fatal)
+            log._start_threads(fatal)
             stack.pop_all()
         return log
 
@@ -209,7 +213,7 @@ class Log:
 
     @property
     def hard_state(self) -> HardState:
-        """The latest durable hard state."""
+        """The latest saved hard state."""
         return self._hard_state
 
     @property
@@ -275,75 +279,79 @@ class Log:
     def save(
         self, hard_state: HardState | None, entries: Sequence[Entry], *, sync: bool = True
     ) -> None:
-        """Write a hard state and entries in one batch, with at most one sync.
+        """Store a hard state and entries. With `sync`, also make the log durable.
 
         The entries must be contiguous, and either extend the log or replace its suffix from
-        `entries[0].first`. Without `sync`, appended entries are guaranteed to be durable only after the next
-        synced save or `sync`. A hard state is always synced.
+        `entries[0].first`. Raises StorageError, as `sync` does.
+        """
+        self._assert_usable()
+        if hard_state is not None and hard_state != self._hard_state:
+            self._put_hard_state(hard_state)
+        if entries:
+            self._put_entries(entries)
+        if sync:
+            self.sync()
+
+    @property
+    def is_synced(self) -> bool:
+        """Whether all changes are durable."""
+        return self._running_write is None and not self._next_write.changes
+
+    def sync(self) -> None:
+        """Make all changes durable. Blocks, also for a sync that `start_sync` has started.
 
         Raises StorageError, after which it is unknown whether the data is durable. The process must then exit
         without acknowledging anything.
         """
-        self._assert_usable()
-        if hard_state is not None and hard_state == self._hard_state:
-            hard_state = None
-        if hard_state is None and not entries:
-            if sync:
-                self.sync()
-            return
-        # Only a pure append may stay unsynced, not a vote or the replacement of a suffix.
-        follows = not entries or entries[0].first == self._last_index + 1
-        sync = sync or hard_state is not None or not follows
-        try:
-            # Fast path for the usual turn: a single entry needs no write batch.
-            if self.is_synced and sync and follows and hard_state is None and len(entries) == 1:
-                key, value = self._encode(entries[0], self._last_index, self._last_term)
-                try:
-                    self.rocks.put(key, value)
-                except StorageError:
-                    if not self.abandon_lost_files():
-                        raise
-            else:
-                if entries:
-                    self._put_entries(entries)
-                if hard_state is not None:
-                    self._put_hard_state(hard_state)
-                if sync or self._unwritten.size_in_bytes() > _UNWRITTEN_BYTES_MAX:
-                    self._write()
-        except StorageError as error:
+        self.finish_sync()
+        if self._next_write.changes:
+            write = self._take_write()
+            try:
+                write.run(self.rocks, self.mark, self._vote)
+            except StorageError as error:
+                self._on_write_error(error)
+            self._on_written(write)
+
+    def start_sync(self, on_done: Callable[[], None]) -> None:
+        """Make the changes so far durable in a thread, which then calls `on_done`. There must be changes.
+
+        The log stays usable meanwhile. Nothing counts as durable before `finish_sync` has returned.
+        """
+        assert self._running_write is None, "RocksDB may have only one unsynced batch"
+        assert self._sync_thread is not None
+        self._running_write = write = self._take_write()
+        self._sync_thread.start(partial(write.run, self.rocks, self.mark, self._vote), on_done)
+
+    def finish_sync(self) -> None:
+        """Wait for the sync that `start_sync` has started, if any. Raises StorageError, as `sync` does."""
+        write, self._running_write = self._running_write, None
+        if write is not None:
+            assert self._sync_thread is not None
+            try:
+                self._sync_thread.wait()
+            except StorageError as error:
+                self._on_write_error(error)
+            self._on_written(write)
+        # Another caller may have waited for the sync, and got its error.
+        if self._failure is not None:
+            raise self._failure
+
+    def _take_write(self) -> LogWrite:
+        if self._failure is not None:
+            raise self._failure
+        write, self._next_write = self._next_write, LogWrite()
+        write.end, self._written_index = (self._last_term, self._last_index), self._last_index
+        return write
+
+    def _on_write_error(self, error: StorageError) -> None:
+        # A failure is ignored if the directory was deleted: the log then continues in memory.
+        if not self.abandon_lost_files():
             self._fail(error)
-        if hard_state is not None:
-            self._hard_state = hard_state
-        if entries:
-            last = entries[-1]
-            self._last_index, self._last_term = last.last, last.term
-            self._tail.append(entries)
-        if self.is_synced:  # the mark must not point to an unsynced entry
-            self.mark.write(self._last_term, self._last_index)
 
-    def sync(self) -> None:
-        """Make all saved data durable. Raises StorageError, as `save` does."""
-        if not self.is_synced:
-            self._assert_usable()
-            self._sync()
-
-    def _sync(self) -> None:
-        try:
-            self._write()
-        except StorageError as error:
-            self._fail(error)
-        self.mark.write(self._last_term, self._last_index)
-
-    def _write(self) -> None:
-        """Write and sync all pending data as one batch."""
-        batch, self._unwritten = self._unwritten, new_batch()
-        try:
-            # A failure is ignored if the directory was deleted: the log then continues in memory.
-            self.rocks.write(batch)
-        except StorageError:
-            if not self.abandon_lost_files():
-                raise
-        self.is_synced = True
+    def _on_written(self, write: LogWrite) -> None:
+        self.sync_ns = write.sync_ns
+        self.mark.write(write.end[0], write.end[1])
+        self._tail.shrink(self._written_index)
 
     def compact(self, meta: SnapshotMeta, *, through: Index | None = None) -> None:
         """Make the durable snapshot `meta` current, and drop the entries that end at or before `through`.
@@ -351,7 +359,7 @@ class Log:
         through: defaults to the snapshot's index. Passing the previous snapshot's index lets the node recover
         if the newest snapshot is corrupt, and lets slightly lagging followers catch up from the log.
 
-        The entries are deleted with the next synced write, so they can survive a crash.
+        The entries are deleted with the next sync, so they can survive a crash.
         """
         self._assert_usable()
         through = Index(meta.index if through is None else min(through, meta.index))
@@ -362,8 +370,7 @@ class Log:
             return  # those entries are already gone
         # An entry covers a range of indexes, so the first one that is kept can start before `through`.
         kept = self.entry_at(Index(through + 1))
-        self._unwritten.delete_range(ENTRIES_START, entry_key(through + 1))
-        self.is_synced = False
+        self._next_write.delete_range(ENTRIES_START, entry_key(through + 1))
         self._first_index = self._last_index + 1 if kept is None else kept.first
         self._tail.drop_through(through)
 
@@ -423,13 +430,16 @@ class Log:
         _log.info("reopened the log, to resume compaction after a lack of space")
 
     def install(self, meta: SnapshotMeta) -> None:
-        """Replace the whole log with `meta`, a durable snapshot received from the leader."""
+        """Replace the whole log with `meta`, a durable snapshot. The next sync deletes the entries."""
         self._assert_usable()
         assert meta.index >= self._snapshot.index, "the snapshot is older than the current one"
-        try:
-            self._reset_to_snapshot(meta)
-        except StorageError as error:
-            self._fail(error)
+        self._next_write.rewind = meta.term, meta.index
+        self._next_write.delete_range(ENTRIES_START, ENTRIES_END)
+        self._snapshot = meta
+        self._first_index = meta.index + 1
+        self._last_index = self._written_index = meta.index
+        self._last_term = meta.term
+        self._tail = _Tail()
 
     def prepare_files(self) -> None:
         """Preallocate RocksDB's WAL files, so that the first writes are as fast as later ones (~50 ms)."""
@@ -446,6 +456,8 @@ class Log:
         self.missing = self.missing or self._find_missing() or self._find_missing_live_wal()
         if self.missing is None:
             return False
+        if self._running_write is not None:
+            self.finish_sync()  # it may be writing the mark
         if not isinstance(self.rocks, AbandonedRocks):
             self.rocks = AbandonedRocks(self.rocks)
             # Otherwise a directory that was only moved would seem to have lost acknowledged entries.
@@ -464,6 +476,7 @@ class Log:
         deleted = self.rocks.deleted_wal_files()
         if not deleted or self._find_missing():
             return
+        self.finish_sync()
         try:
             self.rocks.replace_wal_files(deleted)
         except StorageError as error:
@@ -476,11 +489,13 @@ class Log:
         self.mark.sync()
 
     def close(self) -> None:
-        """Stop the background thread, sync pending data and the mark, and close the files. Idempotent."""
+        """Stop the threads, sync pending data and the mark, and close the files. Idempotent."""
         if self.is_closed:
             return
         self.is_closed = True
         self._stop.set()
+        if self._sync_thread is not None:
+            self._sync_thread.close()
         for thread in (self._mark_thread, self._reclaim_thread):
             if thread is not None:
                 thread.join()
@@ -495,8 +510,7 @@ class Log:
             stack.callback(self._close_rocks)
             if self._failure is None:
                 self.replace_deleted_wal()
-                if not self.is_synced:
-                    self._sync()
+                self.sync()
                 self.mark.sync()
 
     # --- internals -------------------------------------------------------------------------------
@@ -543,26 +557,28 @@ class Log:
             for record in read_records(self.rocks, first):
                 yield record.entry
                 first = record.entry.last + 1
+                # RocksDB may still have the entries that an unsynced write replaces.
+                if self._tail.has(first):
+                    break
         yield from self._tail.entries_from(first)  # includes entries that are not written yet
 
     def _put_hard_state(self, hard_state: HardState) -> None:
-        """Make the hard state durable in the vote file, and add it to the batch."""
         assert hard_state.term >= self._hard_state.term, "terms must not decrease"
-        self._vote.write(hard_state)
-        self._unwritten.put(HARD_STATE_KEY, records.encode_hard_state(hard_state))
-        self.is_synced = False
+        self._next_write.hard_state = self._hard_state = hard_state
+        self._next_write.put(HARD_STATE_KEY, records.encode_hard_state(hard_state))
 
     def _put_entries(self, entries: Sequence[Entry]) -> None:
         first = entries[0].first
         if first <= self._last_index:
-            self.sync()  # the mark must not point to an unsynced entry
-            self._truncate_after(Index(first - 1))
-            self._unwritten.delete_range(entry_key(first), ENTRIES_END)
-        previous_index, previous_term = self._last_index, self._last_term
+            try:
+                self._truncate_after(Index(first - 1))
+            except StorageError as error:
+                self._fail(error)
         for entry in entries:
-            self._unwritten.put(*self._encode(entry, previous_index, previous_term))
-            previous_index, previous_term = entry.last, entry.term
-        self.is_synced = False
+            key, value = self._encode(entry, self._last_index, self._last_term)
+            self._next_write.put(key, value)
+            self._last_index, self._last_term = entry.last, entry.term
+        self._tail.append(entries)
 
     def _encode(self, entry: Entry, previous_index: int, previous_term: int) -> tuple[bytes, bytes]:
         assert entry.first == previous_index + 1, "entries are not contiguous"
@@ -571,39 +587,28 @@ class Log:
         return records.encode_entry(entry, previous_term, self._scrambler)
 
     def _truncate_after(self, index: Index) -> None:
-        """Truncate the log after `index`, in memory and durably in the mark.
-
-        The next batch replaces the truncated entries in RocksDB.
-        """
+        """Truncate the log after `index`. Raises StorageError if that entry is unreadable."""
         assert index >= self._snapshot.index, "entries that the snapshot covers would be replaced"
         kept = self.entry_at(index)
         assert kept is None or kept.last == index, "an entry would be split"
         term = self._snapshot.term if kept is None else kept.term
         assert kept is not None or index == self._snapshot.index, "the preceding entry is missing"
-        self.mark.write_durably(term, index)
+        # Otherwise, only unwritten entries are dropped. The mark must not move up to those before them.
+        if index < self._written_index:
+            self._next_write.rewind, self._written_index = (term, index), index
+        self._next_write.delete_range(entry_key(index + 1), ENTRIES_END)
         self._tail.truncate_after(index)
         self._last_index, self._last_term = index, term
-
-    def _reset_to_snapshot(self, meta: SnapshotMeta) -> None:
-        self.mark.write_durably(meta.term, meta.index)
-        self._unwritten = new_batch()
-        self._unwritten.delete_range(ENTRIES_START, ENTRIES_END)
-        self._write()
-        self._snapshot = meta
-        self._first_index = meta.index + 1
-        self._last_index, self._last_term = meta.index, meta.term
-        self._tail = _Tail()
 
     def _repair(self, found: VerifiedLog) -> None:
         """Complete any operation that a crash interrupted, and repair the two copies of the hard state."""
         if not found.hard_state_copies_match:
             _log.warning("term and vote repaired", path=str(self._vote.path))
             self._put_hard_state(found.hard_state)
-            self._write()
         if found.superseded:
-            self._reset_to_snapshot(found.snapshot)
-        else:
-            self.mark.write_durably(self._last_term, self._last_index)
+            self.install(found.snapshot)
+        self.sync()
+        self.mark.write_durably(self._last_term, self._last_index)
         for path in found.corrupt_snapshots:
             snapshot_files.quarantine(path)
         snapshot_files.remove_old(self.snapshot_directory)
@@ -624,7 +629,7 @@ class Log:
             elif self.rocks.deleted_wal_files():
                 self.may_lack_wal = True
 
-    def _start_mark_thread(self, fatal: Callable[[StorageError], None]) -> None:
+    def _start_threads(self, fatal: Callable[[StorageError], None]) -> None:
         def run() -> None:
             while not self._stop.wait(WATERMARK_SYNC_INTERVAL_MS / 1000):
                 try:
@@ -637,6 +642,7 @@ class Log:
 
         self._mark_thread = threading.Thread(target=run, name="resplock-mark", daemon=True)
         self._mark_thread.start()
+        self._sync_thread = SyncThread()
 
 
 def _make_fallback_directory() -> Path | None:
@@ -675,14 +681,17 @@ class _Tail:
             yield self._entries[position]
 
     def append(self, entries: Sequence[Entry]) -> None:
-        """Append entries. If the tail exceeds `TAIL_BYTES_MAX`, drop its older half."""
         for entry in entries:
             self._entries.append(entry)
             self._lasts.append(entry.last)
             self._bytes += entry_bytes(entry)
+
+    def shrink(self, written_index: int) -> None:
+        """If the tail exceeds `TAIL_BYTES_MAX`, drop its older half, but no entry after `written_index`."""
         if self._bytes > TAIL_BYTES_MAX:
+            evictable = min(bisect.bisect_right(self._lasts, written_index), len(self._entries) - 1)
             evicted, left = 0, self._bytes
-            while left > TAIL_BYTES_MAX // 2 and evicted < len(self._entries) - 1:
+            while left > TAIL_BYTES_MAX // 2 and evicted < evictable:
                 left -= entry_bytes(self._entries[evicted])
                 evicted += 1
             self._remove(0, evicted)

@@ -43,7 +43,7 @@ def _wait_for_replicas(
     count = _count_replicas(context, index)
     if count >= required or not core.is_leader:
         return reply(count)
-    context.engine.node.replicate_eagerly()
+    context.engine.node.pacing.replicate_eagerly()
     context.engine.schedule()
     deadline_ms = now_ms() + timeout_ms if timeout_ms else None
     send = connection.reply_later()

@@ -1,7 +1,6 @@
-"""Exit the process if its event loop hangs.
+"""Exit the process if its event loop or its disk hangs.
 
-A hanging fsync blocks the event loop. The other nodes then elect a new leader, but this process must not keep
-its port and its clients forever.
+The other nodes then elect a new leader, but this process must not keep its port and its clients forever.
 """
 
 from __future__ import annotations
@@ -33,7 +32,7 @@ class Watchdog:
         self._thread.start()
 
     def beat(self) -> None:
-        """Record that the event loop is running."""
+        """Record that the event loop is running, and that no sync has been pending since the last beat."""
         self._beats += 1
 
     def stop(self) -> None:
@@ -53,7 +52,7 @@ def _exit_stalled(stalled_s: int) -> None:
     """Log the reason and exit. Logging never blocks, wherever the event loop hangs."""
     try:
         logs.log_fatal(
-            f"the event loop has been blocked for {stalled_s} s (is the disk hanging?): exiting"
+            f"the event loop or a sync has been blocked for {stalled_s} s (is the disk hanging?): exiting"
         )
     finally:
         os._exit(EXIT_STALLED)

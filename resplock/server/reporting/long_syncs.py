@@ -1,6 +1,6 @@
 """Logs and counts the syncs that take `limits.LONG_SYNC_MS` or more.
 
-I/O layer; it only logs. A sync blocks the event loop, so it is reported when it has ended.
+I/O layer; it only logs. A sync is reported when it has ended.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ class LongSyncs:
     def record(self, duration_ms: int) -> None:
         self.count += 1
         self._warnings.warn(
-            "slow disk: a sync of the log blocked this node (see ResplockDiskStalls in docs/runbooks.md)",
+            "slow disk: a sync of the log took long (see ResplockDiskStalls in docs/runbooks.md)",
             duration_ms=duration_ms,
         )
 

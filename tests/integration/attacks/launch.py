@@ -30,17 +30,17 @@ def change(constants: dict[str, Any]) -> None:
 
 def hang_after(writes: int) -> None:
     """Make log writes hang after `writes` successful ones."""
-    from resplock.server.disk.log import Log
+    from resplock.server.disk.log_write import LogWrite
 
-    save, left = Log.save, [writes]
+    run, left = LogWrite.run, [writes]
 
-    def save_or_hang(self: Log, *arguments: Any, **options: Any) -> None:
+    def run_or_hang(self: LogWrite, *arguments: Any) -> None:
         left[0] -= 1
         if left[0] < 0:
             threading.Event().wait()
-        save(self, *arguments, **options)
+        run(self, *arguments)
 
-    Log.save = save_or_hang  # type: ignore[method-assign]
+    LogWrite.run = run_or_hang  # type: ignore[method-assign]
 
 
 def main() -> None:

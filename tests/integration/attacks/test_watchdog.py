@@ -68,7 +68,7 @@ def test_hung_event_loop_exits_with_message(hang: str) -> None:
         assert process.wait(DEADLINE_S) == EXIT_STALLED
         assert process.stderr is not None
         words = process.stderr.read().decode()
-        assert "the event loop has been blocked for" in words
+        assert "the event loop or a sync has been blocked for" in words
         assert words.count("\n") == 1
 
 
@@ -96,8 +96,10 @@ def test_paused_process_survives_resume() -> None:
         assert process.poll() is None
 
 
-def test_server_exits_when_disk_write_hangs(tmp_path: Path) -> None:
-    with Server(tmp_path, constants={**SHORT, "hang": 20}) as server:
+@pytest.mark.parametrize("inline_us_max", [10**9, 0], ids=["on the event loop", "in the thread"])
+def test_server_exits_when_disk_write_hangs(tmp_path: Path, inline_us_max: int) -> None:
+    constants = {**SHORT, "hang": 20, "limits.INLINE_SYNC_US_MAX": inline_us_max}
+    with Server(tmp_path, constants=constants) as server:
         link = server.connect()
         for _ in range(40):
             try:
@@ -107,7 +109,7 @@ def test_server_exits_when_disk_write_hangs(tmp_path: Path) -> None:
         else:
             pytest.fail("the log does not hang")
         assert server.wait() == EXIT_STALLED
-        assert "the event loop has been blocked for" in server.log()
+        assert "the event loop or a sync has been blocked for" in server.log()
 
 
 def test_paused_server_keeps_locks_after_resume(tmp_path: Path) -> None:

@@ -19,6 +19,7 @@ from resplock.raft.entries import Configuration, Member
 from resplock.raft.log_reports import LogReport
 from resplock.raft.messages import Message
 from resplock.types import NodeId
+from tests.unit.raft.cluster import complete
 from tests.unit.raft.memory import MemoryLog
 
 IDS = (NodeId("n1"), NodeId("n2"), NodeId("n3"))
@@ -77,10 +78,9 @@ class Nodes:
             while core.has_ready():
                 ready = core.ready()
                 disk.persist(ready)
-                core.advance()
+                complete(core, ready)
                 if not self._defers_sync:
-                    disk.sync()
-                    core.mark_synced()
+                    core.sync_deferred()
                 sent += ready.send_now + ready.send_after_persist
             shared = tuple(self._messages.setdefault(each, each) for each in sent)
             result = self._results[key] = self._number(core, disk), shared
@@ -136,8 +136,7 @@ def _apply(
             core.election_elapsed = core.config.election_ticks
             core.step(*arguments)
         case "sync":
-            disk.sync()
-            core.mark_synced()
+            core.sync_deferred()
         case "restart":
             disk.crash()
             core = _boot(core.config, disk)

@@ -118,7 +118,7 @@ class Knobs:
     """How long each piece of a long entry blocks its process during the fault phase."""
 
     overlaps: bool = False
-    """Whether a process handles messages during a sync, which the Raft core allows."""
+    """Whether even the syncs of a fast disk run in the background."""
 
     # the code under test
     election_timeout_ms: int = 500
@@ -398,8 +398,7 @@ def draw_all(world: World) -> Knobs:
 def draw_slow_disks(rng: random.Random, knobs: Knobs, share: float = 0.15) -> Knobs:
     """Sometimes add the phase with slow disks, unless an unusable state may also move leadership.
 
-    The replication window gets its real size, because a tiny one moves only a few entries per sync. As on a
-    real server, no timer runs during a sync.
+    The replication window gets its real size, because a tiny one moves only a few entries per sync.
     """
     if rng.random() >= share or knobs.has_failures or "corrupt" in knobs.faults:
         return knobs
@@ -412,7 +411,6 @@ def draw_slow_disks(rng: random.Random, knobs: Knobs, share: float = 0.15) -> Kn
         slow_disk_step_down=rng.random() < 0.7,
         append_bytes_max=4 << 20,
         inflight_messages_max=256,
-        overlaps=False,
     )
 
 

@@ -423,7 +423,7 @@ class Simulation:
         self.world.after(100 * MS, self._check_own_digests)
         for process in self.processes():
             checker, request = process.node.recovery.checker, process.node.recovery.hasher._request
-            if process.core.is_leader and checker.is_running and not process.is_syncing:
+            if process.core.is_leader and checker.is_running:
                 is_pending = request is not None and request.serial == checker._serial
                 if not is_pending and process.id not in checker._digests:
                     raise Violation(f"I10: {process.id} has dropped its own digest request")

@@ -95,11 +95,11 @@ def test_hold_may_outlive_its_client_only_while_the_cluster_is_stuck():
         safety.check_no_leaks()
 
 
-def test_process_that_resumes_during_sync_handles_events_in_order():
-    simulation = Simulation(1, knobs=Knobs(overlaps=True))
+def test_process_that_resumes_during_inline_sync_handles_events_in_order():
+    simulation = Simulation(1, knobs=Knobs())
     assert simulation.run(2 * S).violation == ""
     process, handled = simulation.processes()[0], []
-    while not process.is_syncing:
+    while not process.is_blocked:
         simulation.world.run(simulation.world.now + 50)
     process.suspend()
     process.call(handled.append, "first")

@@ -135,6 +135,8 @@ class Replay:
         server.driver.propose(server.now_ms, server.unix_ms)
         ready = server.node.ready()
         server.log.persist(ready)
+        if ready.sync:
+            server.node.on_synced()
         server.node.advance(Ready(installed=ready.installed, committed=ready.committed[:entries]))
         server.persist_health()
 

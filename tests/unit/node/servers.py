@@ -94,6 +94,8 @@ class Server(TurnIO):
         self.outbox: deque[Any] = deque()
         self.node_outbox: deque[tuple[NodeId, NodeMessage]] = deque()
         self.events: list[LockEvent | PublishedMessage] = []
+        self.holds_syncs = False
+        """Whether each sync stays pending until `finish_sync`."""
         self.is_late = False
         """Whether each turn applies as little as possible."""
         self.incarnation = config.pop("incarnation", 1)
@@ -125,9 +127,6 @@ class Server(TurnIO):
 
     # --- TurnIO ----------------------------------------------------------------------------------
 
-    def read_clock_ms(self) -> int:
-        return self.now_ms
-
     def send(self, messages: tuple[Message, ...]) -> None:
         self.outbox.extend(messages)
 
@@ -137,13 +136,13 @@ class Server(TurnIO):
     def send_snapshot(self, peer_id: NodeId) -> None:
         self.recipients.append(peer_id)
 
-    def write(
-        self, hard_state: HardState | None, entries: tuple[Entry, ...], *, sync: bool
-    ) -> bool:
-        self.log.persist(Ready(hard_state=hard_state, entries=entries, sync=sync))
-        return True
+    def write(self, hard_state: HardState | None, entries: tuple[Entry, ...]) -> None:
+        self.log.buffer(Ready(hard_state=hard_state, entries=entries))
 
     def sync(self) -> bool:
+        if self.holds_syncs:
+            self.log.start_sync()
+            return False
         self.log.sync()
         return True
 
@@ -187,6 +186,12 @@ class Server(TurnIO):
             self.snapshot()
         for peer_id in node.recovery.take_resync_recipients():
             self.driver.send_snapshot(peer_id)
+
+    def finish_sync(self) -> None:
+        """Complete the pending sync, and run the turn that follows it."""
+        self.log.finish_sync()
+        self.driver.on_synced()
+        self.turn()
 
     def rebuild(self) -> None:
         """Rebuild the state machine synchronously."""
@@ -400,7 +405,6 @@ class Trio:
             for server in self.servers.values():
                 server.now_ms += TICK_MS
                 server.unix_ms += TICK_MS
-                server.driver.sync_deferred()
                 server.node.tick(server.now_ms)
                 server.turn()
             self.deliver_all()

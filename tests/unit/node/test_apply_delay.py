@@ -1,12 +1,9 @@
-"""A follower that is behind: how fast it applies, how much it keeps in memory, and whether it is ready."""
+"""A follower that is behind: how much it keeps in memory, and whether it is ready."""
 
 from __future__ import annotations
 
-import itertools
 from pathlib import Path
 from unittest.mock import Mock
-
-import pytest
 
 from resplock import limits
 from resplock.raft.log import entry_bytes
@@ -35,17 +32,6 @@ def is_ready(server: Server) -> bool:
     return annotate_disk(health, server.node).is_ready
 
 
-@pytest.mark.parametrize(("sync_ms", "applied"), [(1, 1), (50, 15), (8_000, 25)])
-def test_turn_applies_in_proportion_to_its_sync(trio: Trio, sync_ms: int, applied: int) -> None:
-    """Each entry takes 10 ms, and no turn applies for more than half an election timeout."""
-    follower = give_backlog(trio)
-    before = follower.node.core.applied_index
-    follower.node.disks.record_sync(follower.now_ms, sync_ms)
-    follower.read_clock_ms = itertools.count(follower.now_ms + 10, 10).__next__
-    follower.turn()
-    assert follower.node.core.applied_index - before == applied
-
-
 def test_backlog_beyond_tail_limit_is_applied_from_disk() -> None:
     trio = led_by_n1(tail_bytes_max=500)
     follower = give_backlog(trio)
@@ -72,7 +58,7 @@ def test_lagging_follower_stays_ready_if_leader_may_not_be(trio: Trio) -> None:
     trio.drops_entries_to = {"n3"}
     trio["n1"].do(acquire("a"))
     for _ in range(3):
-        trio["n1"].node.disks.record_sync(trio["n1"].now_ms, 600)
+        trio["n1"].node.disks.record_sync(trio["n1"].now_ms, 600_000)
     trio.pass_time(limits.APPLY_DELAY_MS_MAX + 500)
     assert trio["n3"].node.apply_delay.delay_ms >= limits.APPLY_DELAY_MS_MAX
     assert is_ready(trio["n3"])

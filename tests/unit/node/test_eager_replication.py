@@ -23,7 +23,7 @@ def test_wait_suspends_deferred_replication_for_a_while() -> None:
     copies_of_write(trio, "first")
     trio.pass_time(500)  # a tick chooses the eager follower
     assert copies_of_write(trio, "deferred") == 1
-    trio["n1"].node.replicate_eagerly()
+    trio["n1"].node.pacing.replicate_eagerly()
     assert copies(trio) == 2
     assert copies_of_write(trio, "eager") == 2
     trio.pass_time(limits.EAGER_REPLICATION_MS + 500)

@@ -665,7 +665,7 @@ def test_slow_syncs_do_not_count_as_distance(trio: Trio) -> None:
     """Each further batch would wait for a sync of its own."""
     leader = trio.elect("n1")
     for _ in range(50):
-        leader.node.disks.update_mean(10_000)
+        leader.node.disks.record_sync(leader.now_ms, 10_000)
     for number in range(limits.SLOW_COMMITS):
         leader.node.submit(Caller(), [acquire(f"slow-{number}")])
         leader.turn()
@@ -699,11 +699,11 @@ def test_batch_waits_only_1_ms_while_commits_are_slow(trio: Trio) -> None:
         leader.node.submit(caller, [acquire(f"{position}")])
         leader.turn()
     assert entries_of(leader)[before:] == [1, 2]
-    assert leader.node.is_batching
+    assert leader.node.pacing.next_batch_ms == 1
     leader.now_ms += 1
     leader.turn()
     assert entries_of(leader)[before:] == [1, 2, 3], "though three are under way"
-    assert not leader.node.is_batching
+    assert leader.node.pacing.next_batch_ms == 0
     trio.isolated = set()
     trio.settle()
     assert [len(caller.take()) for caller in callers] == [1] * 6

@@ -161,7 +161,9 @@ def test_acl_change_withdraws_commands_in_leader_backlog(trio: Trio) -> None:
     for id in (N2, N3):
         deliver(intercept(trio[id]), id, leader)
     leader.turn()
-    assert leader.node.submitted == 2, "more may come while an entry is being committed"
+    assert len(leader.node.backlog.batch.clients) == 2, (
+        "more may come while an entry is being committed"
+    )
     trio.settle()
     trio.pass_time(100)
     assert ann.take() == [WITHDRAWN]
@@ -182,7 +184,7 @@ def test_acl_changes_in_one_entry_affect_each_named_user(trio: Trio) -> None:
     for caller in callers:
         leader.node.submit(caller, [acquire(caller.user.decode())])
     leader.turn()
-    assert leader.node.submitted == 3
+    assert len(leader.node.backlog.batch.clients) == 3
     trio.settle()
     assert [type_names(caller.take()) for caller in callers] == [["Busy"], ["Busy"], ["Granted"]]
     assert times_logged(trio, acquire("ann")) == times_logged(trio, acquire("bob")) == 0

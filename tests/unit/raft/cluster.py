@@ -57,11 +57,11 @@ class Server:
         self.saved: tuple[Entry, ...] = ()
         """The state in the newest durable snapshot, `disk.snapshot`."""
         self.received: dict[int, Snapshot] = {}
-        """The received snapshots, by index. One can arrive while another is being installed."""
+        """The received snapshots, by index."""
         self.core: RaftCore | None = None
         """None while the server is down."""
-        self.open: Ready | None = None
-        """A Ready whose batch is being written."""
+        self.awaiting_sync: tuple[Message, ...] | None = None
+        """The messages that wait for the pending sync; None if no sync is pending."""
         self.applied: list[Entry] = []
         self.checked = 0
         """The number of applied entries that `SafetyChecker` has checked."""
@@ -100,6 +100,7 @@ class Cluster:
         self.loss = self.repeat = self.reorder = 0.0
         self.payloads = 0
         self.read_ids = 0
+        self.readys_during_sync = 0
         for name in names:
             self.restart(name)
 
@@ -157,7 +158,7 @@ class Cluster:
     def crash(self, id: str) -> None:
         """Crash a server, which loses its unsynced writes. Its sent messages stay in flight."""
         server = self.servers[NodeId(id)]
-        server.core = server.open = None
+        server.core = server.awaiting_sync = None
         server.disk.crash()
         server.received.clear()
 
@@ -212,30 +213,24 @@ class Cluster:
     # --- the work of one server ------------------------------------------------------------------
 
     def begin(self, id: str) -> bool:
-        """Take a `Ready` and send its immediate messages, but do not write its batch yet."""
+        """Process one `Ready`, if there is one. A sync that it starts stays pending until `finish`."""
         server, core = self.servers[NodeId(id)], self.core(id)
-        if server.open is not None or not core.has_ready():
+        if not core.has_ready():
             return False
-        server.open = ready = core.ready()
+        self.readys_during_sync += core.is_syncing
+        ready = core.ready()
         self.send(ready.send_now)
-        return True
-
-    def finish(self, id: str, crash_after: str = "") -> None:
-        """Write the batch, send the remaining messages, and apply. `crash_after` is "persist" or "send"."""
-        server, core = self.servers[NodeId(id)], self.core(id)
-        ready = server.open
-        assert ready is not None
-        server.open = None
-        self._persist(server, ready)
-        if crash_after == "persist":
-            return self.crash(id)
-        self.send(ready.send_after_persist)
-        if crash_after == "send":
-            return self.crash(id)
+        self._write(server, ready)
+        if ready.sync:
+            assert server.awaiting_sync is None, "only one sync may be pending"
+            server.awaiting_sync = ready.send_after_persist
+            server.disk.start_sync()
+        else:
+            assert not ready.send_after_persist, "these messages would never be sent"
         server.applied.extend(ready.committed)
         core.advance()
         if not self.syncs_late:
-            self.sync(id)
+            core.sync_deferred()
         for read in ready.reads:
             assert read.index <= core.applied_index, "a read completed before its index was applied"
             server.answered[read.read_id] = read.index
@@ -244,23 +239,38 @@ class Cluster:
         for to_id in ready.snapshot_requests:
             self.send_snapshot(id, to_id)
         self.safety.check(server)
-        return None
+        return True
+
+    def finish(self, id: str, crash_after: str = "") -> None:
+        """Complete any pending sync, and send the messages that wait for it.
+
+        crash_after: "persist" or "send".
+        """
+        server, core = self.servers[NodeId(id)], self.core(id)
+        awaiting, server.awaiting_sync = server.awaiting_sync, None
+        if awaiting is not None:
+            server.disk.finish_sync()
+            if crash_after != "persist":
+                core.on_synced()
+                self.send(awaiting)
+                self.safety.check(server)
+        if crash_after:
+            self.crash(id)
 
     def work(self, id: str) -> None:
-        """Process all of one server's pending work."""
-        if self.servers[NodeId(id)].open is not None:
-            self.finish(id)
+        """Process all of one server's pending work, including its syncs."""
+        self.finish(id)
         while self.begin(id):
             self.finish(id)
 
-    def _persist(self, server: Server, ready: Ready) -> None:
+    def _write(self, server: Server, ready: Ready) -> None:
         if ready.installed is not None:
             received = server.received[ready.installed.index]
             assert received.meta == ready.installed
             server.saved = received.applied
             server.applied = list(received.applied)
             server.checked = 0
-        server.disk.persist(ready)
+        server.disk.buffer(ready)
 
     # --- the network -----------------------------------------------------------------------------
 
@@ -288,7 +298,7 @@ class Cluster:
         self._transmit(Snapshot(server.id, to_id, server.disk.snapshot, server.saved))
 
     def deliver(self, position: int = 0) -> None:
-        """Deliver one message, even if its recipient is writing a batch."""
+        """Deliver one message, even if its recipient is syncing."""
         message = self.in_flight.pop(position)
         server = self.servers.get(message.to_id)
         is_cut = (message.from_id, message.to_id) in self.cut
@@ -380,13 +390,8 @@ class Cluster:
         for _ in range(count):
             for id in ids or [server.id for server in self.servers.values() if server.core]:
                 self.core(id).tick()
-                self.sync(id)
+                self.core(id).sync_deferred()
             self.settle()
-
-    def sync(self, id: str) -> None:
-        """Sync the log, although no `Ready` requires it."""
-        self.servers[NodeId(id)].disk.sync()
-        self.core(id).mark_synced()
 
     def advance_clocks(self, by_ms: int) -> None:
         """Advance the replicated clock on each leader."""
@@ -437,8 +442,15 @@ def take_ready(cluster: Cluster, id: str) -> Ready:
     core = cluster.core(id)
     ready = core.ready()
     cluster.disk(id).persist(ready)
-    core.advance()
+    complete(core, ready)
     return ready
+
+
+def complete(core: RaftCore, ready: Ready) -> None:
+    """Report that a Ready was processed, and that any sync that it started is complete."""
+    if ready.sync:
+        core.on_synced()
+    core.advance()
 
 
 def propose_change(cluster: Cluster, id: str, configuration: Configuration) -> Entry:

@@ -9,6 +9,8 @@ from resplock.raft.log import entry_bytes
 from resplock.raft.ready import Ready
 from resplock.types import Index, Term
 
+_Image = tuple[HardState, tuple[Entry, ...]]
+
 
 class MemoryLog:
     """A server's persistent state: term, vote, snapshot metadata and log."""
@@ -17,8 +19,10 @@ class MemoryLog:
         self.hard_state = HardState()
         self.snapshot = SnapshotMeta(configuration=configuration or Configuration())
         self.kept: list[Entry] = []
-        self.unsynced: list[Entry] = []
-        """The suffix of `kept` that a crash can lose."""
+        self._synced_image: _Image | None = None
+        """What a crash restores; None if all writes are durable."""
+        self._syncing_image: _Image | None = None
+        """What the pending sync makes durable."""
         self.reads = 0
         """The number of times that the core has read entries."""
 
@@ -62,6 +66,14 @@ class MemoryLog:
 
     def persist(self, ready: Ready) -> None:
         """Write one batch, and sync it if the `Ready` requires that."""
+        self.buffer(ready)
+        if ready.sync:
+            self.sync()
+
+    def buffer(self, ready: Ready) -> None:
+        """Write one batch without a sync. A snapshot is durable before it is installed."""
+        if self._synced_image is None and (ready.installed or ready.hard_state or ready.entries):
+            self._synced_image = self._image()
         if ready.installed is not None:
             self.snapshot = ready.installed
             self.kept.clear()
@@ -71,19 +83,30 @@ class MemoryLog:
             self.cut(Index(ready.entries[0].first))
             assert ready.entries[0].first == self.last_index + 1, "the log has a gap"
             self.kept.extend(ready.entries)
-            self.unsynced.extend(ready.entries)
-        if ready.sync:
-            self.sync()
 
     def sync(self) -> None:
         """Make all writes durable."""
-        self.unsynced.clear()
+        self._synced_image = self._syncing_image = None
+
+    def start_sync(self) -> None:
+        """Start a sync, which does not cover later writes."""
+        self._syncing_image = self._image()
+
+    def finish_sync(self) -> None:
+        self._synced_image = None if self._syncing_image == self._image() else self._syncing_image
+        self._syncing_image = None
 
     def crash(self) -> None:
-        """Lose the unsynced writes."""
-        if self.unsynced:
-            self.cut(Index(self.unsynced[0].first))
-            self.unsynced.clear()
+        """Lose the unsynced writes. As at startup, a snapshot replaces a log that it does not match."""
+        if self._synced_image is not None:
+            self.hard_state, entries = self._synced_image
+            self.kept = list(entries)
+            meta = self.snapshot
+            if entries and entries[0].first <= meta.index:
+                last = self._find(Index(meta.index))
+                if last is None or last.term != meta.term:
+                    self.kept = []
+        self.sync()
 
     def cut(self, first: Index) -> None:
         """Drop the entries from `first` on."""
@@ -91,13 +114,14 @@ class MemoryLog:
             at = self._position(first)
             assert self.kept[at].first == first, "an entry was partially overwritten"
             del self.kept[at:]
-            self.unsynced = [entry for entry in self.unsynced if entry.last < first]
 
     def compact(self, meta: SnapshotMeta, keep: int = 0) -> None:
         """Compact the log after a durable snapshot, keeping about `keep` indexes before it."""
         self.snapshot = meta
         self.kept = [entry for entry in self.kept if entry.last > meta.index - keep]
-        self.unsynced = [entry for entry in self.unsynced if entry.last > meta.index - keep]
+
+    def _image(self) -> _Image:
+        return self.hard_state, tuple(self.kept)
 
     def _position(self, index: Index) -> int:
         return bisect_left(self.kept, index, key=lambda entry: entry.last)

@@ -52,7 +52,7 @@ class Schedule:
         self.incarnations = dict.fromkeys(cluster.servers, 0)
         self.seen = dict(self.incarnations)  # as of the last reported link failure
         self.wiped: NodeId | None = None
-        self.disk_speeds = {id: rng.choice((0.2, 1.0, 1.0, 1.0)) for id in cluster.servers}
+        self.disk_speeds = {id: rng.choice((0.1, 0.4, 1.0, 1.0)) for id in cluster.servers}
         events: list[tuple[Callable[[], None], float]] = [
             (self.tick, 40),
             (self.propose, 20),
@@ -96,14 +96,13 @@ class Schedule:
     # --- continuous activity ---------------------------------------------------------------------
 
     def work(self) -> None:
-        """Let each server start a `Ready`, or finish writing its batch."""
+        """Let each server complete its pending sync, or not yet, and process a `Ready`."""
         for core in self.cluster.cores():
             if core.id in self.paused:
                 continue
-            if self.cluster.servers[core.id].open is None:
-                self.cluster.begin(core.id)
-            elif self.rng.random() < self.disk_speeds.get(core.id, 1.0):
+            if self.rng.random() < self.disk_speeds.get(core.id, 1.0):
                 self.cluster.finish(core.id)
+            self.cluster.begin(core.id)
 
     def deliver(self) -> None:
         flying = self.cluster.in_flight
@@ -121,7 +120,7 @@ class Schedule:
         for core in self.cluster.cores():
             if self.rng.random() < 0.7 and core.id not in self.paused:
                 core.tick()
-                self.cluster.sync(core.id)
+                core.sync_deferred()
 
     def campaign(self) -> None:
         """Start an election on one server, or on two simultaneously."""
@@ -155,8 +154,8 @@ class Schedule:
         messages.
         """
         self.paused.discard(id)
-        moment = self.rng.choice(("", "persist", "send"))
-        if moment and (self.cluster.servers[id].open or self.cluster.begin(id)):
+        self.cluster.begin(id)
+        if moment := self.rng.choice(("", "persist", "send")):
             self.cluster.finish(id, crash_after=moment)
         else:
             self.cluster.crash(id)
@@ -200,7 +199,8 @@ class Schedule:
     def compact(self) -> None:
         id = self.up()
         server = self.cluster.servers[id]
-        if server.open is None and self.cluster.core(id).applied_index > server.disk.snapshot.index:
+        core = self.cluster.core(id)
+        if core.installed is None and core.applied_index > server.disk.snapshot.index:
             self.cluster.compact(id, keep=self.rng.choice((0, 5)))
 
     def suspend(self) -> None:
@@ -215,7 +215,7 @@ class Schedule:
     def resume(self, id: NodeId) -> None:
         """Resume with another server's state machine, or with the server's own."""
         server, core = self.cluster.servers[id], self.cluster.core(id)
-        if server.open is None:
+        if core.installed is None:
             other = self.cluster.servers[self.up()]
             self.cluster.copy_state(server, other)
             core.is_suspended = core.is_degraded = False
@@ -355,7 +355,7 @@ class Schedule:
             self.cluster.advance_clocks(TICK_MS)
             for core in self.cluster.cores():
                 core.tick()
-                self.cluster.sync(core.id)
+                core.sync_deferred()
             self.cluster.settle()
             self.change_membership_of_wiped()
 

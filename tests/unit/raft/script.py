@@ -8,7 +8,7 @@ write their batches, send messages and apply entries.
     elect n1                                campaign after the election timeout, and settle
     campaign n1 | tick n1 5 | step_down n1
     propose n1 3 | commit n1 3              propose a batch of 3 commands; `commit` also settles
-    begin n1 | finish n1                    take a Ready and send its early messages; complete it
+    begin n1 | finish n1                    process a Ready, and leave its sync pending; complete that sync
     deliver n1 n2 append | ... all          deliver the oldest such message from n1 to n2, or all
     snapshot n1 n3                          send n1's newest snapshot, even if unrequested
     drop n1 n2 append | copy n1 n2 append   drop the oldest such message; queue a duplicate of it
@@ -128,7 +128,7 @@ class _Runner:
     def do_tick(self, id: str, count: str = "1") -> None:
         for _ in range(int(count)):
             self.cluster.core(id).tick()
-            self.cluster.sync(id)
+            self.cluster.core(id).sync_deferred()
             self.cluster.work(id)
 
     def do_clock(self, id: str, clock_ms: str) -> None:

@@ -81,9 +81,9 @@ def test_truncate_drops_whole_entries_and_lowers_stable_index(log: RaftLog, firs
     assert log.stable_index == min(stable_before, first - 1)
     log.append(batch(5, first, 30))
     assert log.entry_at(Index(25)) == batch(5, first, 30)
-    assert log.unwritten()[-1] == batch(5, first, 30)
-    log.mark_written(log.unwritten())
-    log.mark_synced()
+    assert log.take_unwritten()[-1] == batch(5, first, 30)
+    log.start_sync()
+    log.finish_sync()
     assert log.stable_index == 30
 
 
@@ -113,49 +113,40 @@ def test_log_rejects_split_entry_gap_and_decreasing_term() -> None:
 def test_committed_entries_are_applied_once_and_in_order(log: RaftLog) -> None:
     log.commit_to(Index(9))
     applied: list[Entry] = []
-    while entries := log.to_apply(bytes_max=1):
+    while entries := log.to_apply(log.commit_index, bytes_max=1):
         assert len(entries) == 1
         log.mark_applied(entries)
         applied.extend(entries)
     assert applied == BATCHES[:3]
     assert log.applied_index == 9
     log.commit_to(Index(20))
-    assert log.to_apply(bytes_max=1) == (BATCHES[3],)
+    assert log.to_apply(log.commit_index, bytes_max=1) == (BATCHES[3],)
 
 
-def test_completed_write_does_not_make_replacement_entry_stable() -> None:
-    """Pitfall 5: the replacement has the same index, but was never written."""
+@pytest.mark.parametrize("replacement", [batch(3, 5, 9), batch(5, 5, 5), batch(3, 5, 30)])
+def test_completed_sync_does_not_make_replacement_entry_stable(replacement: Entry) -> None:
+    """Pitfall 5: the replacement has the same index, but the sync does not cover it."""
     log = log_of([], BATCHES[:3])
-    writing = log.unwritten()
+    log.take_unwritten()
+    log.start_sync()
     log.truncate(Index(5))
-    log.append(batch(3, 5, 9))
-    log.mark_written(writing)
-    log.mark_synced()
-    assert log.stable_index == 0
-    assert log.unwritten() == (*BATCHES[:2], batch(3, 5, 9))
+    log.append(replacement)
+    assert log.take_unwritten() == (replacement,)
+    log.finish_sync()
+    assert log.stable_index == 4
+    log.start_sync()
+    log.finish_sync()
+    assert log.stable_index == replacement.last
 
 
-def test_completed_write_makes_identical_reappended_entry_stable() -> None:
-    """By log matching, the same term and index identify the same entry and the same prefix."""
+def test_completed_sync_does_not_cover_entries_written_after_its_start() -> None:
     log = log_of(BATCHES[:1], BATCHES[1:3])
-    writing = log.unwritten()
-    log.truncate(Index(5))
-    log.append(BATCHES[2])
+    log.take_unwritten()
+    log.start_sync()
     log.append(BATCHES[3])
-    log.mark_written(writing)
-    log.mark_synced()
-    assert log.stable_index == 9
-    assert log.unwritten() == (BATCHES[3],)
-
-
-def test_completed_write_is_ignored_after_log_is_truncated_below_it() -> None:
-    log = log_of([], BATCHES)
-    writing = log.unwritten()
-    log.truncate(Index(5))
-    log.append(batch(5, 5, 5))
-    log.mark_written(writing)
-    log.mark_synced()
-    assert log.stable_index == 0
+    assert log.take_unwritten() == (BATCHES[3],)
+    log.finish_sync()
+    assert (log.stable_index, log.written_index) == (9, 20)
 
 
 def test_in_memory_tail_evicts_only_stable_and_applied_entries() -> None:
@@ -165,16 +156,16 @@ def test_in_memory_tail_evicts_only_stable_and_applied_entries() -> None:
         log.append(batch(1, index, index, size=68))
     assert len(log.tail) == 100
     log.commit_to(Index(50))
-    log.mark_applied(log.to_apply(10**6))
+    log.mark_applied(log.to_apply(log.commit_index, 10**6))
     assert len(log.tail) == 100, "nothing of it is durable"
-    reader.kept = list(log.unwritten())
-    log.mark_written(log.unwritten())
-    log.mark_synced()
+    reader.kept = list(log.take_unwritten())
+    log.start_sync()
+    log.finish_sync()
     log.commit_to(Index(51))
-    log.mark_applied(log.to_apply(10**6))
+    log.mark_applied(log.to_apply(log.commit_index, 10**6))
     assert log.tail_first == 52, "the rest is not applied"
     log.commit_to(Index(100))
-    log.mark_applied(log.to_apply(10**6))
+    log.mark_applied(log.to_apply(log.commit_index, 10**6))
     assert len(log.tail) == 9
     assert log.first_index == 1
     reader.reads = 0
@@ -187,7 +178,7 @@ def test_in_memory_tail_evicts_only_stable_and_applied_entries() -> None:
 def test_compacted_entries_are_unavailable() -> None:
     log = log_of(BATCHES, [])
     log.commit_to(Index(20))
-    log.mark_applied(log.to_apply(10**6))
+    log.mark_applied(log.to_apply(log.commit_index, 10**6))
     meta = SnapshotMeta(9, 2, 9)
     log.compact(meta)
     reader = log._reader
@@ -217,7 +208,7 @@ def test_log_matches_list_model_under_random_operations() -> None:
         log = RaftLog(reader, Index(0), tail_bytes_max=rng.choice((1, 200, 10_000)))
         model: list[Entry] = []
         committed = applied = 0
-        writing: tuple[Entry, ...] = ()
+        syncing: list[Entry] | None = None
         for _ in range(150):
             action = rng.randrange(6)
             if action <= 1:
@@ -233,21 +224,26 @@ def test_log_matches_list_model_under_random_operations() -> None:
                 log.truncate(Index(first))
                 model.append(batch(term, first, first))
                 log.append(model[-1])
-            elif action == 3 and log.has_unwritten:
-                if not writing:
-                    writing = log.unwritten()
+            elif action == 3:
+                if written := log.take_unwritten():
+                    reader.cut(Index(written[0].first))
+                    reader.kept.extend(written)
+                if syncing is None:
+                    syncing = list(reader.kept)
+                    log.start_sync()
                 else:
-                    reader.cut(Index(writing[0].first))
-                    reader.kept.extend(writing)
-                    log.mark_written(writing)
-                    log.mark_synced()
-                    writing = ()
+                    log.finish_sync()
+                    same = [old for old, new in zip(syncing, model, strict=False) if old is new]
+                    assert log.stable_index == (same[-1].last if same else 0)
+                    syncing = None
             elif action == 4 and model:
                 stable = [n for n, entry in enumerate(model, 1) if entry.last <= log.stable_index]
                 committed = max(committed, rng.choice(stable or [0]))
                 if committed:
                     log.commit_to(Index(model[committed - 1].last))
-            elif action == 5 and (entries := log.to_apply(rng.choice((1, 10_000)))):
+            elif action == 5 and (
+                entries := log.to_apply(log.commit_index, rng.choice((1, 10_000)))
+            ):
                 assert list(entries) == model[applied : applied + len(entries)]
                 log.mark_applied(entries)
                 applied += len(entries)
@@ -259,13 +255,13 @@ def test_log_matches_list_model_under_random_operations() -> None:
 
 def test_shrink_evicts_unapplied_entries_which_are_later_read_from_disk() -> None:
     log = log_of([], BATCHES, tail_bytes_max=1)
-    log.mark_written(log.unwritten())
+    log.take_unwritten()
     log._reader.kept = list(BATCHES)  # type: ignore[attr-defined]
     log.commit_to(Index(20))
     log.shrink()
     assert len(log.tail) == 1
     applied = []
-    while entries := log.to_apply(bytes_max=1):
+    while entries := log.to_apply(log.commit_index, bytes_max=1):
         applied += entries
         log.mark_applied(entries)
     assert applied == BATCHES
@@ -275,8 +271,8 @@ def test_shrink_evicts_unapplied_entries_which_are_later_read_from_disk() -> Non
 def test_skip_to_resumes_applying_after_given_index(log: RaftLog, index: int) -> None:
     log.commit_to(Index(20))
     log.skip_to(Index(index))
-    assert list(log.to_apply(1 << 20)) or index == 20
-    while entries := log.to_apply(bytes_max=1):
+    assert list(log.to_apply(log.commit_index, 1 << 20)) or index == 20
+    while entries := log.to_apply(log.commit_index, bytes_max=1):
         assert entries[0].first == log.applied_index + 1
         log.mark_applied(entries)
     assert log.applied_index == 20

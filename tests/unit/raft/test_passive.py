@@ -21,7 +21,7 @@ from resplock.raft.messages import (
 )
 from resplock.raft.roles import Role
 from resplock.types import Index
-from tests.unit.raft.cluster import N1, N2, N3, N4, Cluster, propose_change
+from tests.unit.raft.cluster import N1, N2, N3, N4, Cluster, complete, propose_change
 from tests.unit.raft.memory import MemoryLog
 
 
@@ -224,14 +224,16 @@ def test_snapshot_and_following_entries_share_one_ready() -> None:
     assert core.install_snapshot(meta)
     core.step(AppendRequest(4, N2, N1, 9, 4, 12, 0, (run,)))
     ready = core.ready()
-    assert (ready.installed, ready.entries, ready.committed) == (meta, (run,), (run,))
+    assert (ready.installed, ready.entries, ready.committed) == (meta, (run,), ())
     disk.persist(ready)
+    complete(core, ready)
+    assert core.ready().committed == (run,)
     core.advance()
     assert (core.applied_index, core.log.stable_index, core.log.term_at(Index(9))) == (12, 12, 4)
     assert (disk.first_index, disk.last_index) == (10, 12)
 
 
-def test_second_snapshot_supersedes_write_in_progress() -> None:
+def test_second_snapshot_supersedes_sync_in_progress() -> None:
     """Pitfall 20."""
     disk = MemoryLog()
     core = RaftCore(RaftConfig(N1, "u"), disk, random.Random(1))
@@ -241,16 +243,18 @@ def test_second_snapshot_supersedes_write_in_progress() -> None:
     core.install_snapshot(first)
     run = Entry(4, 10, 12, EntryKind.BATCH, 0, b"abc")
     core.step(AppendRequest(4, N2, N1, 9, 4, 12, 0, (run,)))
-    written = core.ready()
+    disk.persist(core.ready())
+    core.advance()
     assert core.install_snapshot(second)
     later = Entry(4, 21, 21, EntryKind.BATCH, 0, b"d")
     core.step(AppendRequest(4, N2, N1, 20, 4, 21, 0, (later,)))
-    disk.persist(written)
-    core.advance()
+    core.on_synced()
     assert (core.applied_index, core.log.stable_index) == (20, 20)
     ready = core.ready()
-    assert (ready.installed, ready.entries, ready.committed) == (second, (later,), (later,))
+    assert (ready.installed, ready.entries, ready.committed) == (second, (later,), ())
     disk.persist(ready)
+    complete(core, ready)
+    assert core.ready().committed == (later,)
     core.advance()
     assert (disk.first_index, disk.last_index, core.applied_index) == (21, 21, 21)
     assert core.log.entry_at(Index(21)) == later

@@ -10,7 +10,7 @@ from resplock.raft.messages import TimeoutNow
 from tests.unit.raft.cluster import Cluster
 from tests.unit.raft.schedule import Schedule
 
-SEEDS = 100
+SEEDS = 160
 
 
 @pytest.mark.standard
@@ -32,6 +32,7 @@ def test_random_schedules_preserve_safety_and_recover() -> None:
     assert sum(len(run.servers) > 5 for run in runs) > 5
     assert sum(len(run.sent_messages(TimeoutNow)) for run in runs) > 30
     assert sum(run.settings["lease"] is True for run in runs) > 20
+    assert sum(run.readys_during_sync for run in runs) > 1000
     assert sum(_is_wiped_and_back(run) for run in runs) > 5
 
 

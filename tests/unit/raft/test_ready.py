@@ -1,4 +1,4 @@
-"""The contents and order of a Ready, and what may happen between `ready` and `advance`."""
+"""The contents and order of a Ready."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from resplock.raft.messages import (
     VoteRequest,
 )
 from resplock.types import Index
-from tests.unit.raft.cluster import N1, N2, N3, Cluster
+from tests.unit.raft.cluster import N1, N2, N3, Cluster, complete
 
 
 def batch(term: int, first: int, last: int | None = None) -> Entry:
@@ -75,13 +75,15 @@ def test_unchanged_hard_state_is_not_returned_again() -> None:
     assert core.ready().hard_state is None
 
 
-def test_ready_can_persist_and_commit_same_entry() -> None:
-    """The runtime writes the entries of a Ready before it applies the committed ones."""
+def test_follower_applies_committed_entry_only_after_syncing_it() -> None:
     core = Cluster(3).core("n1")
     core.step(AppendRequest(1, N2, N1, 0, 0, 4, 0, (batch(1, 1, 4), batch(1, 5))))
     ready = core.ready()
-    assert len(ready.entries) == 2
-    assert ready.committed == (batch(1, 1, 4),)
+    assert (len(ready.entries), ready.committed) == (2, ())
+    core.advance()
+    assert not core.has_ready()
+    core.on_synced()
+    assert core.ready().committed == (batch(1, 1, 4),)
     assert core.applied_index == 0
     core.advance()
     assert core.applied_index == 4
@@ -96,27 +98,28 @@ def test_ready_entries_can_overwrite_end_of_durable_log() -> None:
     ready = core.ready()
     assert ready.entries == (batch(2, 2),)
     cluster.disk("n1").persist(ready)
-    core.advance()
+    complete(core, ready)
     assert cluster.disk("n1").kept == [batch(1, 1), batch(2, 2)]
     assert core.log.stable_index == 2
 
 
-def test_entries_replaced_during_write_are_not_marked_stable() -> None:
+def test_entries_replaced_during_sync_are_not_marked_stable() -> None:
     """Pitfall 5."""
     cluster = Cluster(3)
     core, disk = cluster.core("n1"), cluster.disk("n1")
     core.step(AppendRequest(1, N2, N1, 0, 0, 0, 0, (batch(1, 1), batch(1, 2))))
     first = core.ready()
-    core.step(AppendRequest(2, N3, N1, 0, 0, 0, 0, (batch(2, 1), batch(2, 2))))
     disk.persist(first)
     core.advance()
+    core.step(AppendRequest(2, N3, N1, 0, 0, 0, 0, (batch(2, 1), batch(2, 2))))
+    core.on_synced()
     assert core.log.stable_index == 0
     second = core.ready()
     assert second.hard_state == HardState(2, "")
     assert second.entries == (batch(2, 1), batch(2, 2))
     assert second.send_after_persist == (AppendReply(2, N1, N3, True, 2),)
     disk.persist(second)
-    core.advance()
+    complete(core, second)
     assert core.log.stable_index == 2
     assert disk.kept == [batch(2, 1), batch(2, 2)]
 
@@ -127,6 +130,8 @@ def test_deposed_leader_does_not_mark_replaced_entries_stable() -> None:
     leader = cluster.elect("n1")
     cluster.propose("n1")
     cluster.begin("n1")
+    cluster.begin("n1")
+    assert leader.is_syncing
     cluster.in_flight.clear()
     leader.step(AppendRequest(2, N2, N1, 1, 1, 0, 0, (batch(2, 2),)))
     leader.step(VoteRequest(3, N3, N1, 0, 0, transfer=True))

@@ -117,6 +117,8 @@ def test_leader_counts_itself_toward_quorum_only_after_sync() -> None:
     leader = cluster.elect("n1")
     cluster.propose("n1")
     cluster.begin("n1")
+    cluster.begin("n1")
+    assert leader.is_syncing
     cluster.cut = {("n1", "n3")}
     cluster.deliver()
     cluster.work("n2")
@@ -238,7 +240,7 @@ def test_heartbeat_commits_only_if_index_and_term_match() -> None:
     for end, term, commit_index in ((3, 3, 0), (4, 2, 0), (2, 1, 2), (1, 1, 2)):
         core.step(Heartbeat(9, N2, N1, end, term, 0, 7))
         assert core.commit_index == commit_index
-    reply = core.to_send_after_persist.pop()
+    reply = core.to_send_now.pop()
     assert reply == HeartbeatReply(9, N1, N2, 2, 7)
 
 

@@ -7,7 +7,7 @@ from resplock.raft.messages import AppendReply, AppendRequest, Heartbeat
 from resplock.raft.progress import PeerState
 from resplock.raft.roles import Role
 from resplock.types import Index, NodeId
-from tests.unit.raft.cluster import N1, N2, N3, Cluster, Snapshot
+from tests.unit.raft.cluster import N1, N2, N3, Cluster, Snapshot, complete
 
 
 def cluster_with_lagging_follower() -> Cluster:
@@ -121,7 +121,7 @@ def test_installed_snapshot_replaces_log_in_next_ready() -> None:
     core.step(AppendRequest(2, N1, N2, 0, 0, 1, 0, entries))
     ready = core.ready()
     cluster.disk("n2").persist(ready)
-    core.advance()
+    complete(core, ready)
     assert core.install_snapshot(meta(10, 2))
     assert (core.commit_index, core.applied_index, core.last_index) == (10, 10, 10)
     assert (core.last_term, core.log.last_timestamp_ms) == (2, 77)
@@ -133,7 +133,7 @@ def test_installed_snapshot_replaces_log_in_next_ready() -> None:
     assert ready.entries == ()
     assert ready.send_after_persist == (AppendReply(2, N2, N1, True, 10),)
     cluster.disk("n2").persist(ready)
-    core.advance()
+    complete(core, ready)
     assert cluster.disk("n2").last_index == 10
     core.step(AppendRequest(2, N1, N2, 10, 2, 11, 0, (Entry(2, 11, 11, EntryKind.BATCH, 80),)))
     assert core.commit_index == 11
@@ -163,11 +163,13 @@ def test_snapshot_that_matches_log_only_advances_commit_index() -> None:
     assert not core.install_snapshot(meta(2, 1))
     assert (core.commit_index, core.last_index) == (2, 3)
     ready = core.ready()
-    assert (ready.installed, len(ready.committed)) == (None, 2)
+    assert ready.installed is None
+    complete(core, ready)
+    assert len(core.ready().committed) == 2
 
 
 def test_newer_snapshot_supersedes_pending_snapshot() -> None:
-    """Pitfall 20: both before the Ready is taken and while it is written."""
+    """Pitfall 20: both before the Ready is taken and during its sync."""
     cluster = Cluster(3)
     core, disk = cluster.core("n2"), cluster.disk("n2")
     core.step(Heartbeat(3, N1, N2, 0, 0, 0, 0))
@@ -175,34 +177,35 @@ def test_newer_snapshot_supersedes_pending_snapshot() -> None:
     assert core.install_snapshot(meta(20, 2))
     first = core.ready()
     assert first.installed == meta(20, 2)
-    assert core.install_snapshot(meta(30, 3))
     disk.persist(first)
     core.advance()
+    assert core.install_snapshot(meta(30, 3))
+    core.on_synced()
     assert core.log.term_at(Index(20)) is None, "the reader still has the second one"
     second = core.ready()
     assert second.installed == meta(30, 3)
     disk.persist(second)
-    core.advance()
+    complete(core, second)
     assert (disk.snapshot.index, core.applied_index, core.last_term) == (30, 30, 3)
     assert not core.install_snapshot(meta(20, 2))
 
 
-def test_snapshot_invalidates_entries_being_written() -> None:
+def test_snapshot_invalidates_entries_being_synced() -> None:
     cluster = Cluster(3)
     core, disk = cluster.core("n2"), cluster.disk("n2")
     entries = tuple(Entry(1, index, index, EntryKind.BATCH, 0) for index in range(1, 7))
     core.step(AppendRequest(1, N1, N2, 0, 0, 2, 0, entries[:3]))
     ready = core.ready()
-    assert len(ready.committed) == 2
-    assert core.install_snapshot(meta(4, 1))
-    core.step(AppendRequest(1, N1, N2, 4, 1, 4, 0, entries[4:]))
     disk.persist(ready)
     core.advance()
+    assert core.install_snapshot(meta(4, 1))
+    core.step(AppendRequest(1, N1, N2, 4, 1, 4, 0, entries[4:]))
+    core.on_synced()
     assert (core.log.stable_index, core.applied_index) == (4, 4)
     ready = core.ready()
     assert (ready.installed, ready.entries) == (meta(4, 1), entries[4:])
     disk.persist(ready)
-    core.advance()
+    complete(core, ready)
     assert (core.log.stable_index, disk.last_index) == (6, 6)
 
 

@@ -7,7 +7,7 @@ from resplock.raft.messages import AppendReply, Heartbeat, PreVoteRequest, VoteR
 from resplock.raft.ready import Ready
 from resplock.raft.roles import Role
 from resplock.types import Index, TimestampMs
-from tests.unit.raft.cluster import N1, N2, Cluster
+from tests.unit.raft.cluster import N1, N2, Cluster, complete
 
 
 def work_of(ready: Ready) -> dict[str, object]:
@@ -25,8 +25,9 @@ def test_entry_is_persisted_in_one_ready_and_committed_in_next() -> None:
     entry = core.propose(b"abc", 3, TimestampMs(0))
     assert core.has_ready()
     assert work_of(core.ready()) == {"entries": (entry,), "sync": True}
-    assert core.commit_index == 1
     core.advance()
+    assert core.commit_index == 1
+    core.on_synced()
     assert core.commit_index == 4
     assert work_of(core.ready()) == {"committed": (entry,)}
     core.advance()
@@ -38,12 +39,12 @@ def test_new_and_committed_entries_share_one_ready() -> None:
     cluster = Cluster(1)
     core = cluster.elect("n1")
     previous = core.propose(b"1", 1, TimestampMs(0))
-    core.ready()
-    core.advance()
+    complete(core, core.ready())
     for number in range(5):
         entry = core.propose(b"%d" % number, 1, TimestampMs(0))
         expected = {"entries": (entry,), "committed": (previous,), "sync": True}
         assert work_of(core.ready()) == expected
+        core.on_synced()
         core.advance()
         previous = entry
 
@@ -110,9 +111,10 @@ def test_sole_voter_persists_term_before_sending_to_learner() -> None:
     assert ready.send_now == ()
     assert [message.to_id for message in ready.send_after_persist] == ["n2"]
     cluster.disk("n1").persist(ready)
-    core.advance()
+    complete(core, ready)
     core.propose(b"", 1, TimestampMs(0))
     assert core.ready().send_now == (), "a probe is under way"
+    core.on_synced()
     core.advance()
     core.step(AppendReply(1, N2, N1, True, 1))
     assert core.commit_index == Index(2), "the learner is not waited for"

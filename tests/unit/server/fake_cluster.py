@@ -27,6 +27,7 @@ def fake_core(leader: str | None, *voters: Member, term: int = 1, learners: Any 
         leader_id=leader,
         stale_voters=list,
         is_degraded=False,
+        is_stalled=False,
         configuration=Configuration(voters=voters, learners=tuple(learners)),
     )
 

@@ -31,14 +31,15 @@ from resplock.limits import OUTPUT_PAUSE_BYTES
 from resplock.node import Client, NodeSettings
 from resplock.node.admin_requests import AdminRequest
 from resplock.node.apply_delay import ApplyDelay
-from resplock.node.apply_rate import ApplyRate
 from resplock.node.batches import wait_group_of
 from resplock.node.blocking.connection_lease import ConnectionLease
 from resplock.node.cluster.disk_latency import DiskLatencies
+from resplock.node.cluster.disk_stall import DiskStall
 from resplock.node.cluster.leader_priority import PriorityPolicy
 from resplock.node.cluster.peers import PeerLinks
 from resplock.node.cluster.upgrade import Upgrade
 from resplock.node.memory_limits import MemoryLimitTracker
+from resplock.node.pacing import Pacing
 from resplock.node.requests.proposal_counters import ProposalCounters
 from resplock.node.submissions import Submission
 from resplock.operations import (
@@ -92,6 +93,8 @@ class FakeLoop:
 
     def call_soon(self, callback: Callable[..., None], *arguments: Any) -> None:
         self.soon.append((callback, arguments))
+
+    call_soon_threadsafe = call_soon
 
     def call_later(self, delay_s: float, callback: Callable[[], None]) -> FakeTimer:
         timer = FakeTimer(delay_s, callback)
@@ -257,6 +260,7 @@ class FakeEngine:
             is_removed=False,
             stale_voters=list,
             is_degraded=False,
+            is_stalled=False,
             id="n1",
             leader_id="n1",
             term=1,
@@ -269,7 +273,7 @@ class FakeEngine:
         )
         core.membership = Membership(Index(0), core.configuration)
         memory_limits = MemoryLimitTracker(core, PeerLinks(core), mock.Mock(), None)
-        disks = DiskLatencies(core, PeerLinks(core))
+        disks, settings = DiskLatencies(core, PeerLinks(core)), NodeSettings()
         self.node = SimpleNamespace(
             core=core,
             table=self.table,
@@ -280,7 +284,7 @@ class FakeEngine:
             visible=0,
             next_sequence=0,
             incarnation=0,
-            settings=NodeSettings(),
+            settings=settings,
             client_id=lambda serial: ClientId(NodeId("n1"), 1, serial),
             pending_disconnects=0,
             applier=SimpleNamespace(applied_configuration=core.configuration),
@@ -290,7 +294,8 @@ class FakeEngine:
             set_memory_limit=memory_limits.set_own,
             disks=disks,
             apply_delay=ApplyDelay(core),
-            apply_rate=ApplyRate(),
+            stall=DiskStall(core, disks, settings),
+            pacing=Pacing(core, disks, mock.Mock(), settings.election_timeout_ms),
             priorities=PriorityPolicy(core, PeerLinks(core), disks, 1, 500),
             recovery=SimpleNamespace(
                 checker=SimpleNamespace(last=None, finished_ms=0),

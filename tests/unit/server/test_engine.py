@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import gc
 import weakref
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
@@ -45,17 +45,30 @@ class FakeLog:
         self.snapshot_directory = Path("snapshots")
         self.missing: Path | None = None
         self.is_synced = True
+        self.sync_ns = 0
+        self.on_done: Callable[[], None] | None = None
+        """What the sync thread calls when the pending sync has ended; None if there is none."""
 
     def save(self, hard_state: HardState | None, entries: Sequence[Entry], *, sync: bool) -> None:
-        assert sync, "a sole voter needs its own disk"
-        self._events.append("save")
+        assert not sync
+        self.saved.append((hard_state, entries))
+        self._server.write(hard_state, tuple(entries))
+        self.is_synced = False
+
+    def sync(self) -> None:
+        self.is_synced = True
+        self.finish_sync()
+
+    def start_sync(self, on_done: Callable[[], None]) -> None:
+        assert self.on_done is None, "only one sync may be pending"
+        self._events.append("start sync")
+        self.is_synced, self.on_done = True, on_done
+
+    def finish_sync(self) -> None:
+        self._events.append("sync")
+        self.on_done = None
         if self.failure is not None:
             raise self.failure
-        self.saved.append((hard_state, entries))
-        log = self._server.log
-        if hard_state is not None:
-            log.hard_state = hard_state
-        log.kept.extend(entries)
 
 
 class Caller:
@@ -148,7 +161,7 @@ def test_concurrent_commands_share_one_write_before_replies(bench: Bench) -> Non
     bench.loop.turn()
     assert bench.events == [], "it looks once more whether others come"
     bench.loop.turn()
-    assert bench.events == ["save"] + ["deliver"] * 20
+    assert bench.events == ["sync"] + ["deliver"] * 20
     assert all(len(caller.results) == 2 for caller in callers)
     assert not bench.loop.soon
 
@@ -156,15 +169,14 @@ def test_concurrent_commands_share_one_write_before_replies(bench: Bench) -> Non
 def test_single_client_is_written_without_batching_delay(bench: Bench) -> None:
     bench.engine.submit(bench.caller(), [acquire("me")])
     bench.loop.turn()
-    assert bench.events == ["save", "deliver"]
+    assert bench.events == ["sync", "deliver"]
 
 
 def test_large_batch_is_written_without_batching_delay(bench: Bench) -> None:
-    bench.node.disks.mean_sync_us = 0  # the election's syncs were timed with the real clock
     for _ in range(100):
         bench.engine.submit(bench.caller(), [acquire("me")])
     bench.loop.turn()
-    assert bench.events == ["save"] + ["deliver"] * 100
+    assert bench.events == ["sync"] + ["deliver"] * 100
 
 
 def test_large_batch_waits_for_more_clients_if_syncs_cost_more(bench: Bench) -> None:
@@ -175,7 +187,7 @@ def test_large_batch_waits_for_more_clients_if_syncs_cost_more(bench: Bench) -> 
         bench.loop.turn()
         assert bench.events == []
     bench.loop.turn()
-    assert bench.events == ["save"] + ["deliver"] * 100
+    assert bench.events == ["sync"] + ["deliver"] * 100
 
 
 def test_batching_delay_is_bounded_while_clients_keep_arriving(bench: Bench) -> None:
@@ -187,7 +199,7 @@ def test_batching_delay_is_bounded_while_clients_keep_arriving(bench: Bench) -> 
         bench.engine.submit(callers[-1], [acquire("me")])
         bench.loop.turn()
     assert 3 < len(callers) < 20
-    assert bench.events == ["save"] + ["deliver"] * len(callers)
+    assert bench.events == ["sync"] + ["deliver"] * len(callers)
 
 
 def test_long_log_is_applied_over_several_turns(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -232,7 +244,7 @@ def test_failed_write_is_fatal_and_sends_no_reply(bench: Bench) -> None:
     with pytest.raises(StorageError):
         bench.loop.run()
     assert bench.fatal == [bench.log.failure]
-    assert bench.events == ["save"], "not tried again"
+    assert bench.events == ["sync"], "not tried again"
     assert caller.results == []
 
 
@@ -243,7 +255,7 @@ def test_failed_delivery_aborts_only_that_client(bench: Bench) -> None:
     with mock.patch.object(bench.engine, "_fatal"):
         bench.loop.run()
     assert len(one.results) == len(other.results) == 1
-    assert bench.events == ["save", "deliver", "deliver", "abort", "deliver"]
+    assert bench.events == ["sync", "deliver", "deliver", "abort", "deliver"]
 
 
 def test_command_submitted_during_delivery_runs_next_turn(bench: Bench) -> None:
@@ -258,9 +270,9 @@ def test_command_submitted_during_delivery_runs_next_turn(bench: Bench) -> None:
     caller = Eager(bench.events)
     bench.engine.submit(caller, [acquire("me")])
     bench.loop.turn()
-    assert bench.events == ["save", "deliver"]
+    assert bench.events == ["sync", "deliver"]
     bench.loop.run()
-    assert bench.events == ["save", "deliver"] * 3
+    assert bench.events == ["sync", "deliver"] * 3
 
 
 def test_tick_feeds_watchdog_and_expires_holds(bench: Bench) -> None:
@@ -283,7 +295,7 @@ def test_directory_gets_level_before_log(bench: Bench, monkeypatch: pytest.Monke
     assert isinstance(core.propose_configuration(with_level(core.configuration, level)), Entry)
     bench.engine.schedule()
     bench.loop.run()
-    assert bench.events[:2] == [f"allows level {level}", "save"]
+    assert bench.events[:2] == [f"allows level {level}", "sync"]
     assert bench.node.table.feature_level == level
 
 
@@ -347,7 +359,7 @@ def test_published_message_precedes_replies(
     for operation in (Publish(b"channel", b"message"), acquire("me")):
         bench.engine.submit(bench.caller(), [operation])
         bench.loop.run()
-    told = [event for event in bench.events if event != "save"]
+    told = [event for event in bench.events if event != "sync"]
     assert told == ["PublishedMessage", "deliver", "deliver", "LockEvent"]
 
 
@@ -444,3 +456,96 @@ def test_only_one_snapshot_starts_when_due(monkeypatch: pytest.MonkeyPatch) -> N
         bench.engine.submit(bench.caller(), [acquire("me")])
         bench.loop.run()
         assert bench.snapshots.started == (bench.node.core.applied_index >= 10), number
+
+
+def test_poll_records_apply_rate(bench: Bench) -> None:
+    """Without it, the write window has no room for slow disks, and renewals wait for it to grow."""
+    rate = bench.node.pacing.apply_rate
+    assert rate.commands_in(1) == 0
+    bench.engine.start()
+    for _ in range(20):
+        bench.engine.submit(bench.caller(), [acquire("me")] * 500)
+        tick(bench)
+    assert rate.commands_in(1) > 0
+
+
+# --- syncs in the thread -------------------------------------------------------------------------
+
+
+def start_background_sync(bench: Bench) -> Caller:
+    """Make the disk too slow for the event loop, and return a client whose command is being synced."""
+    bench.engine.start()
+    bench.log.sync_ns = limits.INLINE_SYNC_US_MAX * 1000
+    caller = bench.caller()
+    for each in (bench.caller(), caller):
+        bench.engine.submit(each, [acquire("me")])
+        bench.loop.run()
+    assert bench.events == ["sync", "deliver", "start sync"], "only the first slow sync blocks"
+    bench.events.clear()
+    return caller
+
+
+def end_background_sync(bench: Bench) -> None:
+    bench.log.on_done()
+    bench.loop.run()
+
+
+def test_reply_waits_for_background_sync_while_reads_continue(bench: Bench) -> None:
+    caller, reader = start_background_sync(bench), bench.caller()
+    bench.engine.submit_query(reader, CheckFencingToken(NAME, 1))
+    for _ in range(5):
+        tick(bench)
+    assert (caller.results, reader.results) == ([], [0])
+    end_background_sync(bench)
+    assert bench.events == ["deliver", "sync", "deliver"]
+    assert len(caller.results) == 1
+
+
+def test_commands_submitted_during_sync_share_next_one(bench: Bench) -> None:
+    start_background_sync(bench)
+    callers = [bench.caller() for _ in range(5)]
+    for caller in callers:
+        bench.engine.submit(caller, [acquire("me")] * limits.BATCH_COMMANDS_TARGET)
+        bench.loop.run()
+    assert bench.events == []
+    end_background_sync(bench)
+    assert bench.events == ["sync", "start sync", "deliver"]
+    end_background_sync(bench)
+    assert bench.events[3:] == ["sync"] + ["deliver"] * 5
+
+
+def test_syncs_return_to_event_loop_once_disk_is_fast(bench: Bench) -> None:
+    start_background_sync(bench)
+    bench.log.sync_ns = 0
+    end_background_sync(bench)
+    bench.engine.submit(bench.caller(), [acquire("me")])
+    bench.loop.run()
+    assert bench.events == ["sync", "deliver"] * 2
+
+
+def test_failed_background_sync_is_fatal_and_sends_no_reply(bench: Bench) -> None:
+    caller = start_background_sync(bench)
+    bench.log.failure = StorageError("the disk is gone")
+    with pytest.raises(StorageError):
+        end_background_sync(bench)
+    assert (bench.fatal, caller.results) == ([bench.log.failure], [])
+
+
+def test_watchdog_is_not_fed_while_sync_is_pending(bench: Bench) -> None:
+    start_background_sync(bench)
+    for _ in range(5):
+        tick(bench)
+    assert bench.beats == 0
+    end_background_sync(bench)
+    assert bench.beats == 1, "under load, every tick may find a sync pending"
+
+
+def test_stop_waits_for_pending_sync_and_replies(bench: Bench) -> None:
+    first, second = start_background_sync(bench), bench.caller()
+    on_done = bench.log.on_done
+    bench.engine.submit(second, [acquire("me")] * 2)
+    bench.engine.stop()
+    assert (len(first.results), len(second.results)) == (1, 2)
+    on_done()
+    bench.loop.run()
+    assert (bench.events, bench.fatal) == (["sync", "sync", "deliver", "deliver"], [])

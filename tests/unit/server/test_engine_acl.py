@@ -35,13 +35,14 @@ def test_leader_syncs_only_user_change_before_it_replies(
 
     def save(hard_state: HardState | None, entries: Sequence[Entry], *, sync: bool) -> None:
         events.append("sync" if sync else "write")
-        leader.write(hard_state, tuple(entries), sync=sync)
+        leader.write(hard_state, tuple(entries))
 
     monkeypatch.setattr(engine_module, "now_ms", lambda: leader.now_ms)
     monkeypatch.setattr(engine_module, "unix_ms", lambda: leader.unix_ms)
     monkeypatch.setattr(engine_module, "SnapshotJob", lambda *_: FakeSnapshots())
     monkeypatch.setattr(engine_module, "SnapshotTransfers", lambda *_: None)
     log = SimpleNamespace(save=save, is_synced=False, missing=None, snapshot_directory=None)
+    log.sync = lambda: events.append("sync")
     peers = FakePeers([])
     peers.send = leader.outbox.append
     listener = mock.Mock(on_users_changed=lambda: events.append("enforce"))

@@ -213,6 +213,11 @@ class SafetyChecker:
         applied = [each for each in ready.committed if each.last <= process.core.applied_index]
         if applied:
             self.check_applied(process, applied)
+            last = applied[-1]
+            # A leader can step down between taking a `Ready` and applying it.
+            has_led = self.leaders.get(process.core.term) == process.id
+            if not (has_led or process.host.disk.covers(last.last, last.term)):
+                raise Violation(f"I121: {process.id} has applied {last.last} before syncing it")
         self.committed(process)
 
     def check_verification(self, process: Process, copied_index: int) -> None:
@@ -415,6 +420,16 @@ class SafetyChecker:
                     raise Violation(
                         f"{message} was sent, but the log is durable only through {disk.durable_index}"
                     )
+                self._check_acknowledged_entry(process, message)
+
+    def _check_acknowledged_entry(
+        self, process: Process, message: AppendReply | HeartbeatReply
+    ) -> None:
+        """Check that the disk has the leader's entry, and not one that this entry is about to replace."""
+        core, index = process.core, Index(message.match_index)
+        term = core.log.term_at(index) if index and message.term == core.term else None
+        if term is not None and not process.host.disk.covers(index, term):
+            raise Violation(f"{message} was sent, but the disk has another entry at that index")
 
     def _check_vote(self, process: Process, message: VoteReply) -> None:
         disk = process.host.disk

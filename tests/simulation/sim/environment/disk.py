@@ -1,18 +1,18 @@
 """A simulated disk, which models what survives a crash and how it can be corrupted.
 
-It mirrors `resplock.server.disk.log`. The term and vote become durable first, in their own file. A log batch
-is then written, and synced either immediately or later with other batches. The end-of-log mark is written
-after each sync, but synced only periodically. A snapshot file is durable once it has its final name.
+It mirrors `resplock.server.disk.log`. A process collects its writes in memory. A sync takes those collected
+so far, and makes them durable in three steps: it moves the end-of-log mark back if entries are replaced,
+stores the term and vote in their own file, and writes one atomic batch. The mark moves forward after each
+sync, but is synced only periodically. A snapshot file is durable once it has its final name.
 
-Killing the process loses the batches whose sync was deferred, because the process buffers them. A power
-failure may lose any unsynced part, independently of the others. Batches are atomic, because recovery drops a
-torn record at the end of the log.
+A crash loses the writes for which no sync has started. A power failure ends a pending sync after any step.
 """
 
 from __future__ import annotations
 
 import copy
 import random
+from bisect import bisect_left
 from collections.abc import Sequence
 from dataclasses import dataclass
 from zlib import crc32
@@ -63,8 +63,19 @@ class SnapshotFile:
         return crc
 
 
+@dataclass
+class _Write:
+    """The changes that one sync makes durable."""
+
+    hard_state: HardState | None = None
+    rewind: tuple[Term, Index] | None = None
+    entries: Sequence[Entry] = ()
+    """The whole log after this write."""
+    end: tuple[Term, Index] = _NO_MARK
+
+
 class Disk(MemoryLog):
-    """One server's disk. As a `LogReader`, it includes entries that are written but not synced."""
+    """One server's disk. `kept` and `snapshot` include the unsynced writes, and `hard_state` does not."""
 
     def __init__(self, bootstrap: Configuration) -> None:
         super().__init__(bootstrap)
@@ -95,18 +106,32 @@ class Disk(MemoryLog):
         """The checker's own record of the latest user change that the server has enforced."""
         self.awaits_catch_up = False
         """The checker's own record that the log is stale. The server never reads it."""
-        self._written: tuple[HardState | None, Sequence[Entry]] | None = None
-        self._unsynced: list[Entry] = []
-        """The suffix of `kept` that a crash can lose."""
-        self._dropped: list[Entry] = []
+        self._next: _Write | None = None
+        self._running: _Write | None = None
+        self._durable: Sequence[Entry] | None = None
+        """The entries that would survive a crash; None if they are `kept`."""
+        self._written_index = 0
+        """The index up to which the disk has `kept`, once the running sync has completed."""
 
     # --- writes by a running process --------------------------------------------------------------
 
+    @property
+    def is_synced(self) -> bool:
+        """Whether all writes are durable."""
+        return self._next is None and self._running is None
+
+    def _change(self) -> _Write:
+        """Return the next sync's changes. Call this before changing `kept`."""
+        if self._durable is None:
+            self._durable, self._written_index = list(self.kept), self.last_index
+        self._next = self._next or _Write()
+        return self._next
+
     def write(self, hard_state: HardState | None, entries: Sequence[Entry]) -> None:
-        """Start writing a batch, which is not durable until `sync`. Raises DiskFull."""
-        assert self._written is None
+        """Write a batch, which is not durable until a later sync has completed. Raises DiskFull."""
         if hard_state is not None:
-            before = self.hard_state
+            pending = [each.hard_state for each in (self._next, self._running) if each]
+            before = next(filter(None, pending), self.hard_state)
             assert hard_state.term >= before.term, "the term decreased"
             if hard_state.term == before.term:
                 assert before.vote in ("", hard_state.vote), "the vote changed within a term"
@@ -117,36 +142,49 @@ class Disk(MemoryLog):
                 )
         if self.is_full:
             raise DiskFull
-        self._written = (hard_state, entries)
-
-    def written(self) -> None:
-        """Complete the pending write. Its entries become readable, but are not durable yet."""
-        assert self._written is not None
-        (hard_state, entries), self._written = self._written, None
-        if hard_state is not None:
-            self.hard_state = hard_state
+        write = self._change()
+        write.hard_state = hard_state or write.hard_state
         if entries:
-            self._append(entries)
-            self._unsynced.extend(entries)
+            self.cut(Index(entries[0].first))
+            assert entries[0].first == self.last_index + 1, "the log has a gap"
+            if self.last_index < self._written_index:
+                write.rewind, self._written_index = self.end, self.last_index
+            self.kept.extend(entries)
+
+    def start_sync(self) -> int:
+        """Start to make the writes so far durable. Return the number of syncs that a real server needs."""
+        assert self._running is None, "a sync is already pending"
+        write = self._change()
+        write.entries, write.end, self._written_index = list(self.kept), self.end, self.last_index
+        self._running, self._next = write, None
+        return 1 + (write.hard_state is not None) + (write.rewind is not None)
+
+    def finish_sync(self) -> None:
+        """Complete the pending sync."""
+        assert self._running is not None
+        end = self._running.end
+        self._run_steps(3)
+        self._move_mark(end)
+        if self._next is None:
+            self._durable = None
 
     def sync(self) -> None:
         """Make all writes durable."""
-        if self._written is not None:
-            self.written()
-        self._dropped.clear()
-        if self._unsynced:
-            last = self._unsynced[-1]
-            self._unsynced.clear()
-            self._move_mark((Term(last.term), Index(last.last)))
+        self.start_sync()
+        self.finish_sync()
 
-    def _append(self, entries: Sequence[Entry]) -> None:
-        first = Index(entries[0].first)
-        if first <= self.last_index:
-            self.cut(first)
-            self._unsynced.clear()
-            self._set_mark()
-        assert first == self.last_index + 1, "the log has a gap"
-        self.kept.extend(entries)
+    def _run_steps(self, count: int) -> None:
+        """End the pending sync, if any, after `count` of its three steps."""
+        write, self._running = self._running, None
+        if write is None:
+            return
+        if count >= 1 and write.rewind is not None:
+            self._move_mark(write.rewind)
+            self.sync_mark()
+        if count >= 2:
+            self.hard_state = write.hard_state or self.hard_state
+        if count >= 3:
+            self._durable = write.entries
 
     def sync_mark(self) -> None:
         """Make the end-of-log mark durable. This is called periodically."""
@@ -166,17 +204,14 @@ class Disk(MemoryLog):
 
     def compact_through(self, meta: SnapshotMeta, through: int) -> None:
         """Compact the log up to `through`, after the snapshot `meta`. This is not durable until `sync`."""
-        kept = [entry for entry in self.kept if entry.last > through]
-        self._dropped = self.kept[: len(self.kept) - len(kept)]
-        self.kept, self.snapshot = kept, meta
+        self._change()
+        self.kept, self.snapshot = [entry for entry in self.kept if entry.last > through], meta
 
     def install(self, meta: SnapshotMeta) -> None:
-        """Replace the log with a durable snapshot from the leader."""
-        self.snapshot = meta
-        self.kept.clear()
-        self._dropped.clear()
-        self._unsynced.clear()
-        self._set_mark()
+        """Replace the log with a durable snapshot from the leader. This is not durable until `sync`."""
+        write = self._change()
+        self.kept, self.snapshot = [], meta
+        write.rewind, self._written_index = self.end, meta.index
 
     def record_resync(self, meta: SnapshotMeta) -> None:
         """Record a resync from the durable snapshot `meta`: compact the log, and delete older snapshots."""
@@ -189,10 +224,7 @@ class Disk(MemoryLog):
 
     def _set_mark(self) -> None:
         """Durably move the mark to the current end of the log."""
-        last = self.last_index
-        term = self.term_at(last)
-        assert term is not None
-        self._move_mark((term, last))
+        self._move_mark(self.end)
         self._synced_mark = self.end_mark
 
     def _move_mark(self, end: tuple[Term, Index]) -> None:
@@ -204,13 +236,11 @@ class Disk(MemoryLog):
         """Return a copy of the disk, like an image of a running virtual machine."""
         made = copy.copy(self)
         made.kept, made.files = list(self.kept), [copy.copy(file) for file in self.files]
-        made._written, made._unsynced = None, list(self._unsynced)
-        made._dropped = list(self._dropped)
         made.kill_process()
         return made
 
     @property
-    def end(self) -> tuple[int, int]:
+    def end(self) -> tuple[Term, Index]:
         """The term and the index of the log's last entry."""
         term = self.term_at(self.last_index)
         assert term is not None
@@ -219,37 +249,22 @@ class Disk(MemoryLog):
     # --- crashes ----------------------------------------------------------------------------------
 
     def kill_process(self) -> None:
-        """Simulate a kill: lose the unsynced entries, and undo any unsynced compaction."""
-        if self._written is not None:
-            self.written()
-        del self.kept[len(self.kept) - len(self._unsynced) :]
-        self._unsynced.clear()
-        self.kept[:0] = self._dropped
-        self._dropped.clear()
+        """Simulate a kill: lose the entries that are not durable, and undo any unsynced compaction."""
+        self._run_steps(2)
+        if self._durable is not None:
+            self.kept = list(self._durable)
+        self._next = self._durable = None
 
     def power_fail(self, rng: random.Random) -> None:
-        """Simulate a power failure: lose a random part of the unsynced writes."""
-        written, self._written = self._written, None
-        if written is not None:
-            hard_state, entries = written
-            fate = rng.randrange(3)
-            if fate:  # the term and vote become durable before the batch
-                self._written = (hard_state, entries if fate == 2 else ())
-                self.written()
-        if self._unsynced:
-            lost = rng.randrange(len(self._unsynced) + 1)
-            del self.kept[len(self.kept) - lost :]
-            self._unsynced.clear()
-        if self._dropped and rng.random() < 0.5:
-            self.kept[:0] = self._dropped
-        self._dropped.clear()
+        """Simulate a power failure: end the pending sync after a random step, and perhaps lose the mark."""
+        self._run_steps(rng.randrange(4))
+        self.kill_process()
         if rng.random() < 0.5:
             self.end_mark = self._synced_mark
 
     def lose_tail(self, count: int) -> bool:
         """Lose the last `count` entries, which recovery treats as a torn write. Return whether any
         existed."""
-        self._unsynced.clear()
         gone = self.kept[max(len(self.kept) - count, 0) :]
         del self.kept[len(self.kept) - len(gone) :]
         return bool(gone)
@@ -271,7 +286,6 @@ class Disk(MemoryLog):
         self.snapshot = meta
         if self.kept and not self._continues(meta):
             self.kept.clear()
-        self._unsynced.clear()  # opening the log makes the recovered entries durable
         if not self.has_lost:
             self.has_lost = self.end_mark[1] > meta.index and not self.has_entry_ending_at(
                 self.end_mark[1], self.end_mark[0]
@@ -292,11 +306,15 @@ class Disk(MemoryLog):
     @property
     def durable_index(self) -> int:
         """The highest index that would survive a crash."""
-        synced = self._unsynced[0].first - 1 if self._unsynced else self.last_index
-        return max(synced, self.files[-1].meta.index if self.files else 0)
+        durable = self.kept if self._durable is None else self._durable
+        return max(
+            durable[-1].last if durable else 0, self.files[-1].meta.index if self.files else 0
+        )
 
     def covers(self, index: int, term: int) -> bool:
         """Return whether the entry is durable, in the log or in a snapshot."""
         if self.files and index <= self.files[-1].meta.index:
             return True
-        return index <= self.durable_index and self.has_entry_ending_at(index, term)
+        durable = self.kept if self._durable is None else self._durable
+        at = bisect_left(durable, index, key=lambda entry: entry.last)
+        return at < len(durable) and (durable[at].last, durable[at].term) == (index, term)

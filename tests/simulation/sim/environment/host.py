@@ -1,8 +1,9 @@
 """A simulated machine, and the process on it, which takes the place of `resplock.server.engine`.
 
 The process runs the server's own `TurnDriver`, and implements its `TurnIO` with the simulated network and
-disk. A sync takes virtual time, and input is queued while the process is syncing or suspended. The process
-can crash between any two steps of a turn; `crash_countdown` counts down to the crash.
+disk. A sync takes virtual time, during which turns continue. Input is queued while an inline sync blocks the
+process, or while it is suspended. The process can crash between any two steps of a turn, and during a sync;
+ `crash_countdown` counts down to the crash.
 """
 
 from __future__ import annotations
@@ -57,9 +58,9 @@ _MARK_SYNC = 1 * S
 _WATERMARK_INTERVAL = 300 * MS
 _COMMAND_US = 20
 """What a node measures as the time to apply a command, unless it is throttled. No virtual time passes."""
+_SLOWDOWN = 20 * S
+"""Slow syncs that are closer than this belong to one slowdown."""
 _ROUNDS_MAX = 20_000
-_ROUNDS_PER_MS = 10
-"""Virtual time stands still during a turn, so its time limit is measured in `Ready`s."""
 
 
 class Crashed(Exception):
@@ -173,10 +174,11 @@ class Process(TurnIO):
         self.incarnation = host.incarnation
         self.ended_at = NEVER
         self.is_dead = False
-        self.is_syncing = False
-        """Whether a sync is blocking the event loop."""
-        self._sync_ms: int | None = None
-        """The duration of that sync; None if it has nothing to write."""
+        self.is_blocked = False
+        """Whether an inline sync is blocking the event loop."""
+        self.sync_ends_at = 0
+        """When the latest sync has ended, or will end."""
+        self._slow_sync_ended_at: int | None = None
         self.is_suspended = False
         """Whether the process is suspended, as by SIGSTOP."""
         self.crash_countdown: int | None = None
@@ -287,18 +289,11 @@ class Process(TurnIO):
             self.world.after(_WATERMARK_INTERVAL, self._fetch_watermarks)
 
     def call(self, action: Callable[..., None], *arguments: Any) -> None:
-        """Deliver an event to the process, or queue it while the process is suspended or syncing.
-
-        With `Knobs.overlaps`, an event during a sync is handled immediately, but starts no turn. It never
-        overtakes the events that were queued during a suspension, because that would reorder a TCP stream.
-        """
+        """Deliver an event to the process, or queue it while the process is suspended or blocked."""
         if self.is_dead:
             return
-        may_overlap = self.simulation.knobs.overlaps and not self._inbox
-        if self.is_suspended or (self.is_syncing and not may_overlap):
+        if self.is_suspended or self.is_blocked:
             self._inbox.append((action, arguments))
-        elif self.is_syncing:
-            run_without_turn(self, self._handle_events, ([(action, arguments)],))
         else:
             run_with_turn(self, action, arguments)
 
@@ -343,10 +338,7 @@ class Process(TurnIO):
         self.node.tick(self.mono_ms())
         self.simulation.priorities.check_handovers(self)
         self._store_staleness()
-        # A real node syncs on its event loop, so no tick falls between applying and enforcing a change.
-        if not self.is_syncing:
-            self.gate.poll()
-            self._driver.sync_deferred()
+        self.gate.poll()
 
     def _receive_first_report(self) -> None:
         """Receive `Disk.first_report`. Each start repeats its term, which a crash may have lost again."""
@@ -393,15 +385,14 @@ class Process(TurnIO):
             clients = [event for event in self._inbox if event[0] == self._from_client]
             self._inbox = [event for event in self._inbox if event[0] != self._from_client]
             self.call(self._handle_events, clients)
-        if not self.is_syncing:
-            self._drain()
+        self._drain()
 
     def _drain(self) -> None:
         """Handle the queued events and run a turn."""
-        if self.is_dead or self.is_suspended:
+        if self.is_dead or self.is_suspended or self.is_blocked:
             return
         inbox, self._inbox = self._inbox, []
-        if inbox or self.node.has_pending_work or self.simulation.knobs.overlaps:
+        if inbox or self.node.has_pending_work:
             run_with_turn(self, self._handle_events, (inbox,))
 
     def _handle_events(self, inbox: list[tuple[Callable[..., None], tuple[Any, ...]]]) -> None:
@@ -457,7 +448,7 @@ class Process(TurnIO):
     # --- the turn ---------------------------------------------------------------------------------
 
     def turn(self) -> None:
-        """Run one turn of the event loop, up to its first sync."""
+        """Run one turn of the event loop."""
         node, safety = self.node, self.simulation.safety
         safety.committed(self)
         last, table = node.core.last_index, node.table
@@ -473,36 +464,10 @@ class Process(TurnIO):
         if self.simulation.knobs.defers_syncs:
             self.core.quorum_first = False
         self._crash_point()
-        self._complete_turn()
-
-    def _complete_turn(self) -> None:
-        if self._driver.complete():
-            check_durable_health(self)
-            self.frontend.on_turn()
-            self._start_background_work()
-
-    def _synced(self) -> None:
-        if self.is_dead:
-            return
-        if self.is_suspended:
-            self.world.after(1 * MS, self._synced)
-            return
-        self.is_syncing = False
-        run_without_turn(self, self._continue_turn)
-        if not self.is_syncing:
-            self._drain()
-
-    def _continue_turn(self) -> None:
-        self.host.disk.sync()
-        if self._sync_ms is not None:
-            self.node.disks.record_sync(self.mono_ms(), self._sync_ms)
-            self.node.disks.update_mean(self._sync_ms * MS)
-        self._crash_point()
-        self._rounds = 0
-        if self._driver.on_synced():
-            self._complete_turn()
-        else:
-            self.turn()
+        self._driver.complete()
+        check_durable_health(self)
+        self.frontend.on_turn()
+        self._start_background_work()
 
     def _start_background_work(self) -> None:
         node = self.node
@@ -587,7 +552,7 @@ class Process(TurnIO):
     # --- TurnIO -----------------------------------------------------------------------------------
 
     def read_clock_ms(self) -> int:
-        return self.mono_ms() + self._rounds // _ROUNDS_PER_MS
+        return self.mono_ms()
 
     def send(self, messages: tuple[Message, ...]) -> None:
         for message in messages:
@@ -605,32 +570,65 @@ class Process(TurnIO):
     def send_snapshot(self, peer_id: NodeId) -> None:
         self.simulation.transfers.start(self, peer_id)
 
-    def write(
-        self, hard_state: HardState | None, entries: tuple[Entry, ...], *, sync: bool
-    ) -> bool:
+    def write(self, hard_state: HardState | None, entries: tuple[Entry, ...]) -> None:
         try:
             self.host.disk.write(hard_state, entries)
         except DiskFull:
             self.world.note(self.id, "cannot write: the disk is full")
             self._crash()
         self._crash_point()
-        if sync:
-            has_data = bool(entries) or self.core.has_unsynced
-            return self._start_sync(2 if hard_state is not None else int(has_data))
-        self.host.disk.written()
-        return True
 
     def sync(self) -> bool:
-        return self._start_sync(1)
-
-    def _start_sync(self, count: int) -> bool:
-        """count: the real server's number of syncs: 2 for a vote, and 0 if there is nothing to write."""
-        self.is_syncing = True
-        delay_us = self.host.sync_delay
-        sync_us = self.simulation.sync_us(self.host)
-        self._sync_ms = sync_us // MS if count else None
-        self.world.after(sync_us + (count - 1) * delay_us, self._synced)
+        host, coverage = self.host, self.simulation.safety.coverage
+        if host.disk.is_synced:
+            return True
+        syncs = host.disk.start_sync()
+        self._crash_point()
+        sync_us = self.simulation.sync_us(host)
+        # The previous release blocks for every sync.
+        is_inline = self.release < levels.NEWEST or (
+            not self.simulation.knobs.overlaps
+            and self.node.pacing.should_sync_inline(self.mono_ms())
+        )
+        # Virtual time stands still during a turn. So an inline sync either takes none, or blocks the process
+        # after the turn.
+        if is_inline and sync_us < limits.INLINE_SYNC_US_MAX and host.rng.random() < 0.5:
+            host.disk.finish_sync()
+            self._record_sync(sync_us)
+            return True
+        self.is_blocked = is_inline
+        coverage["inline syncs" if is_inline else "background syncs"] += 1
+        self.sync_ends_at = self.world.now + sync_us + (syncs - 1) * host.sync_delay
+        if sync_us >= limits.SLOW_SYNC_MS * MS:
+            self._check_slow_sync()
+        self.world.after(self.sync_ends_at - self.world.now, self._end_sync, sync_us)
         return False
+
+    def _check_slow_sync(self) -> None:
+        """I122: only the first sync of a slowdown blocks."""
+        before, self._slow_sync_ended_at = self._slow_sync_ended_at, self.sync_ends_at
+        if self.is_blocked and self.release == levels.NEWEST and before is not None:
+            if self.world.now - before < _SLOWDOWN:
+                raise Violation(f"I122: another slow sync blocks {self.id}")
+
+    def _end_sync(self, sync_us: int) -> None:
+        if self.is_dead:
+            return
+        self.host.disk.finish_sync()
+        if self.is_blocked:
+            self.is_blocked = False
+            self._inbox.insert(0, (self._on_synced, (sync_us,)))
+            self._drain()
+        else:
+            self.call(self._on_synced, sync_us)
+
+    def _on_synced(self, sync_us: int) -> None:
+        self._record_sync(sync_us)
+        self._driver.on_synced()
+
+    def _record_sync(self, sync_us: int) -> None:
+        self.node.disks.record_sync(self.mono_ms(), sync_us)
+        self._crash_point()
 
     def install_snapshot(self, meta: SnapshotMeta) -> None:
         self._copied_index = meta.index
@@ -661,7 +659,7 @@ class Process(TurnIO):
             commands = min(entry.last - entry.first + 1, limits.OPERATIONS_PER_YIELD)
             self._busy_us += commands * self.host.command_delay
             command_us = self.host.command_delay or _COMMAND_US
-            self.node.apply_rate.record(commands, commands * command_us / S)
+            self.node.pacing.apply_rate.record(commands, commands * command_us / S)
         self.observer.advance(ready, self._is_late)
         self.simulation.safety.advanced(self, ready)
         self._crash_point()
@@ -748,18 +746,7 @@ def run_with_turn(
     """Handle an event, and then run a turn."""
     try:
         action(*arguments)
-        if not process.is_syncing:
-            process.turn()
-    except Exception as error:  # noqa: BLE001
-        _crashed(process, error)
-
-
-def run_without_turn(
-    process: Process, action: Callable[..., None], arguments: tuple[Any, ...] = ()
-) -> None:
-    """Run `action` without starting a turn, and handle a crash in it."""
-    try:
-        action(*arguments)
+        process.turn()
     except Exception as error:  # noqa: BLE001
         _crashed(process, error)
 

@@ -1,4 +1,4 @@
-"""Liveness with slow disks that stay in place, and the rules I80 to I86 and I95.
+"""Liveness with slow disks that stay in place, and the rules I80 to I86, I95 and I120.
 
 This phase follows the repair of all other faults. It slows down some disks, perhaps kills or deposes the
 leader, and then demands a leader, progress and stability. The checks use the disks' real latencies, not the
@@ -9,9 +9,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from resplock import limits
+from resplock import levels, limits
 from tests.simulation.sim.environment.phase import POLL, Phase
-from tests.simulation.sim.environment.world import MS, S
+from tests.simulation.sim.environment.world import MS, S, Violation
 
 if TYPE_CHECKING:
     from tests.simulation.sim.environment.host import Host, Process
@@ -21,6 +21,7 @@ _HANDOVER = 30 * S
 _STABLE = 8 * S
 """The shortest tenure that counts as stable. It outlasts `limits.SLOW_DISK_MS` and a handover."""
 _STALL = 9 * S
+_NETWORK_SYNC = 2 * MS
 _GRACE_AFTER_STALL = 2 * S
 _ROUNDS = 12
 """How many election timeouts and syncs it may take until a new leader commits."""
@@ -69,6 +70,8 @@ class SlowDisks(Phase):
             self._check_failover_after_stall()
         elif knobs.slow_disks == "follower" and len(simulation.hosts()) >= 3:
             self._check_transfer_after_stall(followers[0])
+        elif knobs.slow_disks == "leader" and len(simulation.hosts()) >= 3:
+            self._check_failover_from_hung_disk()
         simulation.safety.coverage["slow disk phases"] += 1
 
     def _speed_up(self) -> None:
@@ -183,8 +186,47 @@ class SlowDisks(Phase):
         assert leader is not None
         return leader
 
+    def _leave_inline_mode(self, hosts: list[Host]) -> None:
+        """Give these disks the latency of a network volume, so that their next stall blocks no node."""
+        for host in hosts:
+            host.sync_delay = _NETWORK_SYNC
+        self._world.run(self._world.now + S)
+
+    def _check_failover_from_hung_disk(self) -> None:
+        """Hang the leader's disk. In half of the runs, the leader cannot reach one follower either."""
+        simulation, knobs = self._simulation, self._knobs
+        self._leave_inline_mode(simulation.hosts())
+        leader = self._await_recovery()
+        is_cut = len(simulation.hosts()) == 3 and self._rng.random() < 0.5
+        if is_cut:
+            other = next(host.id for host in simulation.hosts() if host is not leader.host)
+            simulation.network.block([(leader.id, other), (other, leader.id)])
+        leader.host.sync_delay = _STALL
+        self._await(
+            lambda: leader.sync_ends_at > self._world.now + S, knobs.healed, "the leader is idle"
+        )
+        # The others would time out within two election timeouts if the process hung.
+        hop = knobs.delay + knobs.jitter + knobs.sync + knobs.sync_jitter + _NETWORK_SYNC
+        duration = 2 * leader.node.settings.election_timeout_ms * MS + 8 * hop
+        if is_cut or leader.is_blocked:
+            duration = self._election(0)
+        self._await(
+            lambda: self._leader() not in (None, leader),
+            duration,
+            "I120: a leader with a hung disk does not step aside",
+        )
+        simulation.network.heal()
+        self._speed_up()
+        self._world.run(leader.sync_ends_at)
+
     def _check_failover_after_stall(self) -> None:
-        leader = self._stall(self._simulation.hosts())
+        hosts = self._simulation.hosts()
+        self._leave_inline_mode(hosts)
+        before = self._await_recovery().core.term
+        leader = self._stall(hosts)
+        is_current = all(host.release == levels.NEWEST for host in hosts)
+        if leader.core.term != before and is_current and not self._knobs.leader_priorities:
+            raise Violation("I120: the leader changed, although all disks stalled together")
         leader.suspend()
         self._await(
             lambda: self._leader() not in (None, leader),

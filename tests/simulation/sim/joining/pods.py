@@ -166,7 +166,6 @@ class Pod:
         """Advance the clocks, and run a turn."""
         server = self.server
         server.now_ms, server.unix_ms = self.world.now // MS, self._unix_ms
-        server.driver.sync_deferred()
         server.node.tick(server.now_ms)
         server.turn()
         self.auto_join.rivals.poll()

@@ -179,25 +179,6 @@ def leader_counts_own_unwritten_entries(patch: Patch) -> None:
     patch.setattr(replication, "quorum_match_index", majority_match)
 
 
-@mutant
-def raft_replies_are_sent_before_sync(patch: Patch) -> None:
-    """Pitfall 2: votes and acknowledgments are sent before they are durable."""
-
-    def take_messages(core: RaftCore, hard_state: HardState | None) -> Any:
-        messages = (*core.to_send_now, *core.to_send_after_persist)
-        core.to_send_now.clear()
-        core.to_send_after_persist.clear()
-        return messages, ()
-
-    patch.setattr(RaftCore, "take_messages", take_messages)
-
-
-@mutant_with(servers=3, faults=CRASHES)
-def follower_acknowledges_unsynced_entries(patch: Patch) -> None:
-    """Pitfall 2: a follower acknowledges entries that it has written but not synced."""
-    patch.setattr(RaftCore, "must_sync", lambda core, hard_state, _: hard_state is not None)
-
-
 @mutant_with(**BUSY, lease=True, drift_permille=0, faults={**PAUSES, "kill": 2000 * MS})
 def leader_counts_own_unsynced_entries(patch: Patch) -> None:
     """Pitfall 2: the leader counts its unsynced entries, so a crash can lose committed ones."""

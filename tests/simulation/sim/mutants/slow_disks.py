@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
-from resplock.node import Node
 from resplock.node.cluster.disk_latency import DiskLatencies
+from resplock.node.cluster.disk_stall import DiskStall
 from resplock.node.cluster.leader_priority import PriorityPolicy
+from resplock.node.pacing import Pacing
 from resplock.raft import elections, replication
+from resplock.raft.core import RaftCore
 from resplock.raft.replica import Replica
 from tests.simulation.sim.environment.world import MS, S
 from tests.simulation.sim.mutants.mutation import Patch, edit_source, mutant_with
@@ -152,7 +154,32 @@ def slow_leader_yields_to_equally_slow_disk(patch: Patch) -> None:
     edit_source(patch, PriorityPolicy.tick, " or self._has_slow_disk", "")
 
 
-@mutant_with(**SLOW | {"slow_disks": "follower", "applied_per_turn": 1})
-def slow_disk_gets_one_apply_budget_per_sync(patch: Patch) -> None:
-    """I95: a follower stores entries faster than it applies them, so its backlog grows without limit."""
-    patch.setattr(Node, "renew_apply_budget", lambda self, now_ms: False)
+@mutant_with(**SLOW | {"slow_disks": "follower"})
+def every_sync_blocks(patch: Patch) -> None:
+    """I122: a slow disk stops the event loop again and again."""
+    patch.setattr(Pacing, "should_sync_inline", lambda self, now_ms: True)
+
+
+@mutant_with(**SLOW_LEADER | {"delay": 200, "jitter": 100, "sync": 200, "sync_jitter": 500})
+def stalled_leader_does_not_transfer(patch: Patch) -> None:
+    """I120: the followers' timeouts start only once the disk counts as stalled."""
+    edit_source(patch, DiskStall.tick, "core.transfer(None)", "pass")
+
+
+@mutant_with(**SLOW_LEADER)
+def stalled_leader_keeps_sending_heartbeats(patch: Patch) -> None:
+    """I120: a leader that commits nothing keeps its only connected follower from voting."""
+    patch.setattr(Replica, "is_silent", False)
+
+
+@mutant_with(**SLOW | {"slow_disks": "all"})
+def stalled_leader_transfers_to_stalled_follower(patch: Patch) -> None:
+    """I120: a stall of all disks is followed by an election."""
+    edit_source(patch, DiskStall.tick, "self._do_others_commit()", "True")
+
+
+@mutant_with(**SLOW | {"slow_disks": "all"})
+def election_timer_runs_during_sync(patch: Patch) -> None:
+    """I120: followers with stalled disks time out on a leader whose disk is stalled too."""
+    edit_source(patch, elections.tick, "if replica.is_syncing:", "if False:")
+    edit_source(patch, RaftCore.tick, "if self.is_silent:", "if self.is_silent and self.is_leader:")

@@ -12,28 +12,26 @@ from tests.simulation.sim.mutants.mutation import ACL_USERS, BUSY, Patch, edit_s
 from tests.simulation.sim.mutants.skips import WORLD
 
 ELECTIONS = BUSY | {"faults": {"kill": 1 * S}}
-UNEVEN_DISKS = BUSY | {"defers_syncs": True, "tick": 10 * MS, "sync_jitter": 40 * MS, "faults": {}}
-"""Knobs for a run in which one follower often has an entry on disk several ticks before the other."""
 LAGGING = BUSY | {"snapshot_entries": 20, "tail_bytes_max": 1, "faults": {"partition": 1 * S}}
 """Knobs for a run in which followers fall behind the leader's log, and need its snapshot."""
 STUCK = WORLD | {"clients": 2, "snapshot_entries": 1_000_000, "faulty": 8 * S}
 """Knobs for a run in which servers get stuck, and take snapshots only for a resync."""
 
-_SEND_NOW = "self._io.send(ready.send_now)"
+_WRITE = "self._write(ready)"
 
 
 @mutant_with(**BUSY)
 def append_is_acknowledged_before_sync(patch: Patch) -> None:
     """Pitfall 2: a follower acknowledges entries along with the messages that need no write."""
     early = "tuple(m for m in ready.send_after_persist if ready.hard_state is None)"
-    edit_source(patch, TurnDriver._drain, _SEND_NOW, f"self._io.send(ready.send_now + {early})")
+    edit_source(patch, TurnDriver._drain, _WRITE, f"{_WRITE}; io.send({early})")
 
 
 @mutant_with(**ELECTIONS)
 def vote_is_sent_before_it_is_persisted(patch: Patch) -> None:
     """Pitfall 2: a voter grants a vote that it would forget in a crash."""
     early = "tuple(m for m in ready.send_after_persist if getattr(m, 'granted', False))"
-    edit_source(patch, TurnDriver._drain, _SEND_NOW, f"self._io.send(ready.send_now + {early})")
+    edit_source(patch, TurnDriver._drain, _WRITE, f"{_WRITE}; io.send({early})")
 
 
 @mutant_with(**BUSY | {"servers": 1})
@@ -42,15 +40,15 @@ def clients_get_replies_before_sync(patch: Patch) -> None:
     edit_source(
         patch,
         TurnDriver._drain,
-        "if not self._persist(ready):",
-        "if not self._persist(ready) and not (node.core.is_leader and ready.hard_state is None):",
+        "if io.sync():",
+        "if io.sync() or (node.core.is_leader and ready.hard_state is None):",
     )
 
 
 @mutant_with(**BUSY)
 def entries_are_written_without_sync(patch: Patch) -> None:
     """Pitfall 2: only the term and vote are synced."""
-    edit_source(patch, TurnDriver._persist, "sync=ready.sync", "sync=ready.hard_state is not None")
+    edit_source(patch, TurnDriver._drain, "io.sync()", "ready.hard_state is None or io.sync()")
 
 
 @mutant_with(**ELECTIONS)
@@ -58,28 +56,16 @@ def vote_is_not_persisted(patch: Patch) -> None:
     """Pitfall 2: the term is written without the vote."""
     edit_source(
         patch,
-        TurnDriver._persist,
+        TurnDriver._write,
         "write(ready.hard_state,",
         "write(ready.hard_state and HardState(ready.hard_state.term),",
     )
 
 
-@mutant_with(**UNEVEN_DISKS)
-def deferred_sync_is_skipped(patch: Patch) -> None:
-    """Pitfall 2: a leader counts itself toward the quorum for entries that it never synced."""
-    edit_source(patch, TurnDriver.sync_deferred, " and self._io.sync()", "")
-
-
-@mutant_with(**UNEVEN_DISKS | {"overlaps": True})
-def deferred_sync_counts_before_it_completes(patch: Patch) -> None:
-    """Pitfall 2: a leader counts itself toward the quorum as soon as it has started its sync."""
-    edit_source(patch, TurnDriver.sync_deferred, "self._io.sync()", "(self._io.sync() or True)")
-
-
 @mutant_with(**LAGGING)
 def received_snapshot_does_not_replace_log(patch: Patch) -> None:
     """Pitfall 20: the state machine is replaced, but the disk keeps the old log."""
-    edit_source(patch, TurnDriver._persist, "self._io.install_snapshot(ready.installed)", "pass")
+    edit_source(patch, TurnDriver._write, "self._io.install_snapshot(ready.installed)", "pass")
 
 
 @mutant_with(**STUCK)
@@ -112,7 +98,7 @@ def entry_is_written_before_its_feature_level(patch: Patch) -> None:
     """After a crash, an older release would open a log that it cannot read."""
     edit_source(
         patch,
-        TurnDriver._persist,
+        TurnDriver._write,
         "self._node.core.configuration.level",
         "self._node.applier.applied_configuration.level",
     )

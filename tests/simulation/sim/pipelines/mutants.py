@@ -16,6 +16,7 @@ from resplock.node.cluster.disk_latency import DiskLatencies
 from resplock.node.cluster.failure_detector import FailureDetector
 from resplock.node.forwarder import Forwarder
 from resplock.node.lease_renewals import LeaseRenewals
+from resplock.node.pacing import Pacing
 from resplock.node.requests import backlog, forwarded_outcomes
 from resplock.node.requests.forwarded_queries import ForwardedQueries
 from resplock.raft import replication
@@ -151,7 +152,7 @@ def write_window_has_fixed_size(patch: Patch) -> None:
 @mutant("H16", seed=15)
 def write_window_grows_slowly_on_slow_disks(patch: Patch) -> None:
     """As in 0.10.0, the renewals of many locks need several round trips to open the window."""
-    patch.setattr(WriteWindow, "_room_for_slow_disks", lambda window: 0)
+    patch.setattr(Pacing, "write_window_room", 0)
 
 
 @mutant("H16", seed=7)

@@ -116,7 +116,7 @@ class HolderSimulation(RespSimulation):
         if rng.random() < 0.7:  # the leader then waits much longer before it steps down
             for process in processes:
                 if not process.core.is_leader:
-                    process.call(process.node.disks.record_sync, process.mono_ms(), 8_000)
+                    process.call(process.node.disks.record_sync, process.mono_ms(), 8 * S)
         rng.shuffle(processes)
         processes.sort(key=lambda process: process.core.is_leader, reverse=rng.random() < 0.6)
         minority = processes[: len(processes) // 2]

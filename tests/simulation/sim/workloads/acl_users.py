@@ -274,9 +274,10 @@ class Connection:
             number, self, name, simulation.logins.why_outdated(self.process, self._password)
         )
         simulation.rules.calls.append(call)
-        submitted = self.process.node.submitted
+        submitted = len(self.process.node.backlog.batch.clients)
         self._client.send(call.set_reply, *argv)
-        if self.process.node.submitted > submitted:  # a fault may keep it from reaching the log
+        # A fault may keep it from reaching the log.
+        if len(self.process.node.backlog.batch.clients) > submitted:
             call.check_login()
 
     def _on_handshake(self, reply: object) -> None:

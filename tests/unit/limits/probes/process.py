@@ -7,7 +7,7 @@ from unittest.mock import Mock, patch
 
 from structlog.testing import capture_logs
 
-from resplock.server.engine import Engine
+from resplock.node.pacing import Pacing
 from resplock.server.process import heap
 from resplock.server.reporting.error_counts import OTHERS, ErrorCounts
 from resplock.server.reporting.throttled_warnings import ThrottledWarnings
@@ -57,17 +57,17 @@ def merges_denials(n: int) -> bool:
 
 
 def postpones_turn(batch_sizes: range) -> bool:
-    engine = Mock(_batched=0, _postponements=0)
-    engine.node.disks.mean_sync_us = 0
+    requests = Mock()
+    pacing = Pacing(Mock(), Mock(mean_sync_us=0), requests, 500)
     decisions = []
     for size in batch_sizes:
-        engine.node.submitted = size
-        decisions.append(Engine._should_postpone(engine))
+        requests.backlog.batch.clients = [None] * size
+        decisions.append(pacing.should_postpone_turn())
     return all(decisions)
 
 
-probe("server.engine._POSTPONEMENTS_MAX")(lambda n: postpones_turn(range(2, n + 2)))
-probe("server.engine._POSTPONE_CLIENTS_MAX")(lambda n: postpones_turn(range(n, n + 1)))
+probe("POSTPONEMENTS_MAX")(lambda n: postpones_turn(range(2, n + 2)))
+probe("node.pacing._POSTPONE_CLIENTS_MAX")(lambda n: postpones_turn(range(n, n + 1)))
 
 
 @probe("server.process.heap.SLICE_OBJECTS")

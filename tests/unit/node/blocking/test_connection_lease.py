@@ -40,7 +40,7 @@ def test_connection_closes_before_its_lock_is_released(
     trio: Trio, id: str, breaks_links: bool
 ) -> None:
     reasons = hold(trio[id])
-    trio["n3"].node.disks.record_sync(trio["n3"].now_ms, 8_000)  # delays the leader's step-down
+    trio["n3"].node.disks.record_sync(trio["n3"].now_ms, 8_000_000)  # delays the leader's step-down
     trio.pass_time(1_000)
     trio.isolated = {id}
     if breaks_links:

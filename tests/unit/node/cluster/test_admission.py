@@ -115,7 +115,7 @@ def forward(trio: Trio, caller: Caller, operation: Operation) -> list[Result]:
     follower.node.submit(caller, [operation])
     for _ in range(10):
         for server in trio.servers.values():
-            server.driver.sync_deferred()
+            server.node.core.sync_deferred()
             server.turn()
             to_others = [message for message in server.outbox if message.to_id != follower.id]
             server.outbox.clear()

@@ -6,11 +6,9 @@ import pytest
 
 from resplock import levels, limits
 from resplock.node.admin_requests import TransferLeadership
-from resplock.node.messages import ForwardCommands
-from resplock.operations import Granted
 from resplock.types import NodeId
 from tests.unit.node.clients import request_admin
-from tests.unit.node.servers import Caller, Server, Trio, acquire, current_leader_id, set_priorities
+from tests.unit.node.servers import Server, Trio, current_leader_id, set_priorities
 
 HANDOVER_MS = limits.SLOW_DISK_MS + 3 * (limits.ELECTION_TIMEOUT_MS_DEFAULT + 4 * 600)
 """The time until a disk with 600 ms syncs is an outlier, and three of the leader's checks."""
@@ -18,7 +16,7 @@ HANDOVER_MS = limits.SLOW_DISK_MS + 3 * (limits.ELECTION_TIMEOUT_MS_DEFAULT + 4 
 
 def sync(server: Server, *durations_ms: int) -> None:
     for duration_ms in durations_ms:
-        server.node.disks.record_sync(server.now_ms, duration_ms)
+        server.node.disks.record_sync(server.now_ms, duration_ms * 1000)
 
 
 def run(trio: Trio, duration_ms: int, interval_ms: int = 1_000, **sync_ms: int) -> None:
@@ -169,48 +167,3 @@ def test_outlier_takes_clients_again_once_quorum_needs_it(trio: Trio) -> None:
     trio.unlink(trio["n3"])
     trio.pass_time(100)
     assert outliers(trio) == []
-
-
-# --- the order of a slow node's turn --------------------------------------------------------------
-
-
-def test_slow_follower_forwards_before_it_syncs(
-    trio: Trio, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    follower, sent_before_write = trio["n2"], []
-    sync(follower, 600)
-    trio["n1"].node.submit(Caller(), [acquire("a")])
-    trio["n1"].node.core.send_to_all_followers()
-    trio["n1"].turn()
-    trio.deliver_all()
-
-    def write(*_: object, **__: object) -> bool:
-        sent_before_write.extend(type(message) for _, message in follower.node_outbox)
-        return False
-
-    monkeypatch.setattr(follower, "write", write)
-    follower.node.submit(Caller(), [acquire("b")])
-    follower.driver.propose(follower.now_ms, follower.unix_ms)
-    assert not follower.driver.complete()
-    assert ForwardCommands in sent_before_write
-
-
-def test_slow_leader_commits_and_replies_before_it_writes_next_entry(trio: Trio) -> None:
-    server, first = trio["n1"], Caller()
-    sync(server, 600)
-    server.node.submit(first, [acquire("a")])
-    server.turn()
-    last_index = server.node.core.last_index
-    for key in "bcd":
-        server.node.submit(Caller(), [acquire(key)])
-    server.turn()
-    trio.deliver_all()
-    for id in ("n2", "n3"):
-        trio[id].turn()
-    trio.deliver_all()
-    server.turn()
-    assert [type(result) for result in first.take()] == [Granted]
-    assert server.node.core.last_index == last_index
-    assert server.node.has_pending_work
-    server.turn()
-    assert server.node.core.last_index >= last_index + 3

@@ -210,7 +210,7 @@ def test_command_applied_before_leaders_own_sync_needs_operator_to_skip(bug: Bug
         leader.node.submit(Caller(), [acquire("other")])
     trio.settle()
     assert caller.take() == [Done()]
-    assert leader.log.unsynced
+    assert leader.node.core.has_unsynced
     leader.log.crash()
     bug.strikes = set(ALL)
     trio.update("n1", levels.NEWEST)

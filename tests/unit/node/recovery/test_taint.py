@@ -163,7 +163,7 @@ def test_uncommitted_skip_entry_blocks_tainted_snapshot(bug: Bug) -> None:
     trio = applied_by_n3_alone(bug)
     index = failed_index(trio)
     leader, _ = propose_skip(trio)
-    leader.driver.sync_deferred()
+    leader.node.core.sync_deferred()
     leader.outbox.clear()
     bug.strikes = set()
     trio.update(leader.id, levels.NEWEST)

@@ -335,7 +335,7 @@ def fail_over_after_release(trio: Trio) -> tuple[Caller, Server]:
     results_of(trio, old, acquire("a"))
     client = submit(old, release("a"))
     old.turn()
-    old.driver.sync_deferred()
+    old.node.core.sync_deferred()
     trio.deliver_all()
     new = up_to_date_follower(trio)
     new.turn()
@@ -364,7 +364,7 @@ def run_round(trio: Trio, server: Server) -> None:
     """Run a turn on this server and then on the others, delivering messages after each."""
     for each in (server, *(other for other in trio.servers.values() if other is not server)):
         each.turn()
-        each.driver.sync_deferred()
+        each.node.core.sync_deferred()
         trio.deliver_all()
 
 

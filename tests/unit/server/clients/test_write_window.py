@@ -219,8 +219,8 @@ def test_first_long_sync_opens_window_for_what_node_applies_meanwhile(
 ) -> None:
     server = FakeServer()
     node = server.engine.node
-    node.apply_rate.record(commands_per_s, 1)
-    node.disks.record_sync(1_000, sync_ms)
+    node.pacing.apply_rate.record(commands_per_s, 1)
+    node.disks.record_sync(1_000, sync_ms * 1000)
     for _ in range(50):
         send(server, INCR * 100)
     assert room <= len(server.engine.waiting) < room + 100

@@ -348,10 +348,11 @@ class TestFailures:
                 log.save(None, entries)
             assert DISK_FULL in str(first.value)
             assert str(path / "log") in str(first.value)
-            assert log.last_index == 0
             with pytest.raises(StorageError) as second:
                 log.save(HardState(1, "n1"), [])
             assert second.value is first.value
+        with opened(path) as log:
+            assert log.last_index == 0
 
     def test_failed_sync_is_reported(self, path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
         self.fail(monkeypatch, "IO error: Input/output error: While fdatasync: x.log")
@@ -400,7 +401,7 @@ class TestFailures:
             with pytest.raises(StorageError, match="A file was deleted") as caught:  # noqa: PT012
                 for first in range(1, 10):
                     log.save(None, [run(first, payload=bytes(1 << 19))])
-            saved = log.last_index
+                    saved = first
         assert "corrupt" not in str(caught.value) + (DAMAGE.read(path) or "")
         with opened(path) as log:
             assert log.last_index == saved > 0
@@ -456,7 +457,7 @@ class TestFailures:
             log.sync_mark()
             assert log.abandon_lost_files(), "it has not changed with this log"
 
-    def test_failed_vote_sync_leaves_hard_state_unchanged(
+    def test_failed_vote_sync_is_not_retried_and_stores_no_entries(
         self, path: Path, monkeypatch: pytest.MonkeyPatch
     ) -> None:
         def fail(_: int) -> None:
@@ -466,8 +467,11 @@ class TestFailures:
             with monkeypatch.context() as patch:
                 patch.setattr(DATA_SYNC, fail)
                 with pytest.raises(StorageError, match="vote file: Input/output error"):
-                    log.save(HardState(1, "n1"), [])
-            assert log.hard_state == HardState()
+                    log.save(HardState(1, "n1"), singles(1, 1))
+            with pytest.raises(StorageError, match="vote file"):
+                log.sync()
+        with opened(path) as log:
+            assert log.last_index == 0
 
     def test_failed_mark_sync_is_fatal(self, path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
         failed = threading.Event()

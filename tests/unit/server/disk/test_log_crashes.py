@@ -53,6 +53,7 @@ def installed(at: int, term: int) -> Callable[[Log], None]:
     def step(log: Log) -> None:
         take_snapshot(log.snapshot_directory, meta_at(at, term))
         log.install(meta_at(at, term))
+        log.sync()
 
     return step
 
@@ -172,7 +173,7 @@ def test_mark_never_names_unsynced_entry_after_power_cut(
 ) -> None:
     """A leader wrote without syncing, and the next leader replaces some of those entries.
 
-    The mark moves back to the remainder, which must be durable first, or the node could not start.
+    The mark must not move to the remainder before that is durable, or the node could not start.
     """
     path = make(tmp_path / "data")
     monkeypatch.setattr(log_module, "WATERMARK_SYNC_INTERVAL_MS", 3_600_000)
@@ -188,7 +189,7 @@ def test_mark_never_names_unsynced_entry_after_power_cut(
         for _, copy in crashes.cut:
             with opened(copy) as again:
                 ends.append((again.last_index, again.term_at(again.last_index)))
-        assert set(ends) == {(9, 1), (12, 1), (12, 2)}
+        assert set(ends) == {(9, 1), (12, 2)}
         assert ends[-1] == (12, 2)
 
 

@@ -79,9 +79,9 @@ def test_wait_on_follower_never_blocks() -> None:
 def test_only_blocked_wait_starts_eager_replication() -> None:
     asking = WaitCaller(FakeCore(9, 10))
     asking.ask(1, 1)
-    assert not asking.engine.node.replicate_eagerly.called
+    assert not asking.engine.node.pacing.replicate_eagerly.called
     asking.ask(2, 1)
-    assert asking.engine.node.replicate_eagerly.called
+    assert asking.engine.node.pacing.replicate_eagerly.called
     assert asking.engine.schedule.called
     asking.run()
 

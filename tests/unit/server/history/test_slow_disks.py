@@ -29,7 +29,7 @@ async def test_expiry_needs_long_sync_of_a_disk_that_mattered(
     disks = replica.disks = Trio()["n1"].node.disks
     replica.core.is_leader = role == "leader"
     local_end_ms = EPOCH + end_ms + now_ms() - unix_ms()
-    disks.record_sync(local_end_ms, duration_ms)
+    disks.record_sync(local_end_ms, duration_ms * 1000)
     if role == "needed follower":
         disks.on_announcement(NodeId("n2"), SyncLatency(0, duration_ms), local_end_ms)
         disks.on_announcement(NodeId("n2"), SyncLatency(0, 0), local_end_ms + 100)
