@@ -32,6 +32,7 @@ Clients:
 Faults:
 
     network           network namespaces, for partitions
+    slow_cluster      a cluster whose disks can slow down or stall
     slow_dns          slow DNS lookups inside the test's process
     steady_load       one command, repeated at a fixed rate
     proxy             a TCP proxy that records, drops, delays or intercepts a client's commands
