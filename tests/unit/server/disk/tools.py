@@ -4,12 +4,15 @@ import contextlib
 import itertools
 import os
 import shutil
+import threading
 from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 from typing import Any
+from unittest import mock
 
 import pytest
 
+from resplock.errors import StorageError
 from resplock.raft.entries import (
     Configuration,
     Entry,
@@ -22,13 +25,14 @@ from resplock.raft.entries import (
 from resplock.server.disk import rocks
 from resplock.server.disk.datadir import DataDirectory
 from resplock.server.disk.log import Log
+from resplock.server.disk.log_write import LogWrite
 from resplock.server.disk.snapshot_files import SnapshotWriter
 from resplock.server.disk.vote_and_mark import MarkFile, VoteFile
 from resplock.state.snapshots import TableSnapshot
 from resplock.state.table import LockTable
 from resplock.types import Index, NodeId, Term, TimestampMs
 from tests.framework import write_ahead_log
-from tests.framework.waiting import eventually
+from tests.framework.waiting import DEADLINE_S, eventually
 
 NODE = NodeId("n1")
 EVERYTHING = 1 << 30
@@ -252,3 +256,26 @@ def reclaim_space(log: Log) -> None:
     """Run `Log.reclaim_space` to its end."""
     steps = log.reclaim_space()
     eventually(lambda: next(steps, True), "the space is reclaimed")
+
+
+@contextlib.contextmanager
+def pending_sync(log: Log, error: StorageError | None = None) -> Iterator[threading.Event]:
+    """Start a sync that writes nothing until the block ends, or until the yielded event is set.
+
+    error: makes the sync fail. The caller must still call `Log.finish_sync`.
+    """
+    may_run, is_done, real = threading.Event(), threading.Event(), LogWrite.run
+
+    def run_later(*arguments: Any) -> None:
+        assert may_run.wait(DEADLINE_S)
+        if error is not None:
+            raise error
+        real(*arguments)
+
+    with mock.patch.object(LogWrite, "run", run_later):
+        log.start_sync(is_done.set)
+    try:
+        yield may_run
+    finally:
+        may_run.set()
+        assert is_done.wait(DEADLINE_S)
