@@ -169,7 +169,7 @@ class Applier:
             operations, senders = decode_batch_with_senders(entry.payload)
         else:
             operations, senders = batch.logged, batch.senders
-        if self.table.is_expensive(operations):
+        if self.table.is_expensive(entry.stamp_ms, operations):
             pieces = self.table.apply_incrementally(
                 entry.first, entry.stamp_ms, operations, senders
             )

@@ -65,7 +65,7 @@ def replay(table: LockTable, entry: Entry, skipped: Sequence[int]) -> Generator[
         operations_in(entry, skipped) if entry.kind is EntryKind.BATCH else ([], None)
     )
     record_skips(table, entry, skipped)
-    if table.is_expensive(operations):
+    if table.is_expensive(entry.stamp_ms, operations):
         yield from table.apply_incrementally(entry.first, entry.stamp_ms, operations, senders)
     else:
         table.apply(entry.first, entry.stamp_ms, operations, senders)

@@ -76,6 +76,7 @@ CASES = {
     "overdue for writes": (HELD, each("LOCK.ACQUIRE {} late"), 1000),
     "overdue for reads": (HELD, [ops.ExpireOverdue(NAMES)], 1000),
     "overdue holders": (SHARED, [ops.ExpireOverdue(NAMES)], 1000),
+    "overdue holders for writes": (SHARED, each("LOCK.ACQUIRE {} late"), 1000),
     "overdue for keepalive": (HELD, [bind("LOCK.KEEPALIVE writer")], 1000),
 }
 
@@ -96,7 +97,7 @@ def assert_one_crowd_per_piece(setup: list, entries: list[list], stamp_ms: int) 
         replica.apply(1, 1, setup)
     seen = [progress(table)]
     for number, entry in enumerate(entries, 1):
-        assert table.is_expensive(entry)
+        assert table.is_expensive(stamp_ms, entry)
         pieces = table.apply_incrementally(1000 * number, stamp_ms, entry)
         with pytest.raises(StopIteration) as done:  # noqa: PT012
             while True:
@@ -125,3 +126,10 @@ def test_cleanup_in_later_entry_is_applied_in_pieces(monkeypatch: pytest.MonkeyP
         limits, "EXPIRATIONS_PER_ENTRY", limits.WAITER_REMOVAL_COST * len(KEYS) // 2
     )
     assert_one_crowd_per_piece(TIED, [[ops.Disconnect((CLIENT,))], []], 2)
+
+
+def test_ordinary_lock_cycles_are_applied_in_one_piece() -> None:
+    table = new_table()
+    table.apply(1, 1, [bind("LOCK.ACQUIRE k first TTL 100"), bind("LOCK.ENQUEUE k second")])
+    cycles = ["LOCK.ACQUIRE a me", "LOCK.RENEW a me", "LOCK.RELEASE a me", "SET b me NX PX 100"]
+    assert not table.is_expensive(2, [*map(bind, cycles), ops.RecordOrigins()])

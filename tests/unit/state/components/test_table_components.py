@@ -352,8 +352,8 @@ def test_incremental_apply_yields_after_each_expensive_command() -> None:
     scores = tuple([(float(number), b"%d" % number) for number in range(100)])
     large: list[Operation] = [ZAdd(A, scores), ZRemRangeByRank(A, 0, 98), ZRemRangeByRank(A, 0, 0)]
     light: list[Operation] = [Acquire(B, b"me", 100), Release(B, b"me", 0)]
-    assert table.is_expensive(large)
-    assert not table.is_expensive(light[:1])
+    assert table.is_expensive(1, large)
+    assert not table.is_expensive(1, light)
     pieces = table.apply_incrementally(1, 1, [*light, *large, *light])
     sizes = [len(table.collections.get(A) or ()) for _ in pieces]
     assert sizes == [100, 1, 0]
