@@ -69,7 +69,8 @@ class Departures:
         return replace(
             report,
             stop_phase=StopPhase.LEAVING if self.is_leaving else phase,
-            is_unready=not self.poll_health()[0].is_serving,
+            # A node with a stalled disk still forwards commands, but cannot be part of a quorum.
+            is_unready=core.is_stalled or not self.poll_health()[0].is_serving,
             unlinked=tuple(id for id in others if not peers.status(id).connected),
         )
 

@@ -4,12 +4,15 @@ from __future__ import annotations
 
 import random
 from collections.abc import Iterable
+from unittest.mock import Mock
 
 import pytest
 
 from resplock.raft.configurations import member_ids
 from resplock.raft.entries import Configuration, Member
+from resplock.server.health import Health
 from resplock.server.membership.auto_remove import removal
+from resplock.server.membership.departures import Departures
 from resplock.server.membership.stop_guard import (
     FUTILE_MS,
     ISOLATED_MS,
@@ -193,3 +196,12 @@ def test_member_is_removed_once_stopped_and_unlisted(
 ) -> None:
     change = removal(voters("abc"), leader, reports)
     assert (change and "".join(member_ids(change.voters))) == remaining
+
+
+@pytest.mark.parametrize("is_stalled", [False, True])
+def test_node_with_stalled_disk_reports_that_quorum_cannot_count_on_it(is_stalled: bool) -> None:
+    core = Mock(is_stalled=is_stalled, configuration=Configuration())
+    auto_join = Mock(answer_probe=lambda _: JoinReport())
+    departures = Departures(Mock(), Mock(node=Mock(core=core)), auto_join)
+    departures.poll_health = lambda: (Health("following", ""), 0)
+    assert departures.answer_probe(Mock()) == JoinReport(is_unready=is_stalled)
