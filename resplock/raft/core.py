@@ -466,8 +466,9 @@ class RaftCore(Replica):
 
     @property
     def is_durably_caught_up(self) -> bool:
-        """Whether the log is not stale, and every entry that is known to be committed is on disk."""
-        return not self.has_stale_log and self.log.stable_index >= self.log.commit_index
+        """Whether the log is not stale, and the entries that caught it up are on disk."""
+        # Not the current commit index, which a slow disk never reaches while the cluster is busy.
+        return not self.has_stale_log and self.log.stable_index >= self.caught_up_index
 
     # --- work ------------------------------------------------------------------------------------
 

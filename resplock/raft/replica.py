@@ -57,6 +57,7 @@ class Replica:
 
     __slots__ = (
         "appends_due",
+        "caught_up_index",
         "clock_ms",
         "config",
         "eager_followers",
@@ -165,6 +166,8 @@ class Replica:
             self.events.append(StaleLogDetected(self.log.last_index))
         self.was_caught_up = False
         """Whether this server has had all committed entries at some point since startup."""
+        self.caught_up_index = Index(0)
+        """The commit index when this server last caught up."""
         self.was_rolled_back = False
         """Whether this process was rolled back to an old memory image, and must exit."""
         self.watermarks: dict[str, tuple[int, int]] = {}

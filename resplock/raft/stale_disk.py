@@ -183,3 +183,4 @@ def mark_caught_up(replica: Replica) -> None:
     if replica.has_stale_log:
         replica.events.append(CaughtUp())
     replica.was_caught_up, replica.has_stale_log = True, False
+    replica.caught_up_index = replica.log.commit_index

@@ -91,7 +91,7 @@ class Nodes:
         core.events.clear()
         core.cancel_early_campaign()
         core.election_elapsed = core.election_timeout = core.election_backoffs = disk.reads = 0
-        core.leader_commit_index = 0
+        core.leader_commit_index = core.caught_up_index = 0
         core.pre_vote_yields = limits.PRE_VOTE_YIELDS_MAX  # yielding would only hide split votes
         report = core.log_report()  # also updates a leader's watermarks
         core.watermarks = dict(sorted(core.watermarks.items()))

@@ -139,6 +139,20 @@ def test_snapshot_installed_during_sync_is_acknowledged_after_next_one(cluster: 
     assert core.log.stable_index == 10
 
 
+def test_stale_follower_is_durably_caught_up_although_later_commits_outrun_its_disk(
+    cluster: Cluster,
+) -> None:
+    core = cluster.core("n2")
+    core.mark_stale()
+    receive(cluster, Heartbeat(1, N1, N2, 2, 1, 0, 7))
+    assert (core.has_stale_log, core.is_durably_caught_up) == (False, False)
+    receive(cluster, append(3))
+    receive(cluster, Heartbeat(1, N1, N2, 3, 1, 0, 8))
+    finish_sync(cluster)
+    assert (core.log.stable_index, core.commit_index) == (2, 3)
+    assert core.is_durably_caught_up
+
+
 def test_election_timer_stops_during_sync(cluster: Cluster) -> None:
     core = cluster.core("n2")
     for _ in range(3 * core.config.election_ticks):
