@@ -473,10 +473,10 @@ class Log:
         self.may_lack_wal = False
         if self.missing is not None or self._failure is not None:
             return
+        self.finish_sync()  # a running write can rename a WAL file, which would then seem deleted
         deleted = self.rocks.deleted_wal_files()
         if not deleted or self._find_missing():
             return
-        self.finish_sync()
         try:
             self.rocks.replace_wal_files(deleted)
         except StorageError as error:

@@ -237,3 +237,16 @@ def test_wal_deleted_during_sync_is_replaced_with_its_entries(log: Log, path: Pa
     log.finish_sync()
     assert log.missing is None
     assert stored(path) == (VOTED, singles(1, 12))
+
+
+def test_wal_that_running_sync_renames_is_not_replaced(log: Log) -> None:
+    def list_during_rename() -> list[Path]:
+        return [] if log.is_synced else [log.rocks.path / "000001.log"]
+
+    with (
+        pending_sync(log) as may_run,
+        mock.patch.object(log.rocks, "deleted_wal_files", list_during_rename),
+    ):
+        may_run.set()
+        log.replace_deleted_wal()
+    assert not (log.rocks.path / "000001.log").exists()
