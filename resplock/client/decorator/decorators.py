@@ -6,7 +6,7 @@ import asyncio
 import copy
 import inspect
 from collections.abc import Callable, Iterator
-from contextlib import AsyncExitStack, ExitStack, contextmanager
+from contextlib import AsyncExitStack, ExitStack, contextmanager, suppress
 from contextvars import ContextVar
 from functools import partial, wraps
 from types import FunctionType, MethodType
@@ -15,12 +15,13 @@ from typing import Any, TypeVar, cast
 from redis.exceptions import LockError
 
 from resplock.client.decorator import client_sources
-from resplock.client.decorator.deferred import ResultCheck, layers, when_done
+from resplock.client.decorator.deferred import ResultCheck, has_ended, layers, when_done
 from resplock.client.decorator.keys import compile_key
 from resplock.client.decorator.references import is_a
 from resplock.client.lock_base import LockBase
 from resplock.client.locks import AsyncLock, AsyncLockBase, Lock, SyncLock
 from resplock.client.protocol.options import Duration, LockOptions, parse_options
+from resplock.client.runtime.async_driver import current_driver
 
 Function = TypeVar("Function", bound=Callable[..., Any])
 
@@ -103,18 +104,11 @@ def locked(
             name = key_for(*args, **kwargs)
             manager = new_lock(await client_sources.resolve_async(redis), name)
 
-            async def release() -> None:
-                await call.end(manager).__aexit__(None, None, None)
-
             async with AsyncExitStack() as scope:
                 with running(await scope.enter_async_context(manager)) as call:
                     result = await function(*args, **kwargs)
                     if results.is_running(result) and call.detach(scope):
-                        loop = asyncio.get_running_loop()
-                        when_done(
-                            result,
-                            partial(loop.call_soon_threadsafe, lambda: loop.create_task(release())),
-                        )
+                        current_driver().start_task(_release_after(result, call, manager))
                     return result
 
         return cast("Function", wraps(function)(async_wrapper if is_async else sync_wrapper))
@@ -192,6 +186,24 @@ def _running(lock: Any, *, may_be_shared: bool) -> Iterator[_Call]:
         if not call.is_detached:
             call.is_running = False
         _current.reset(token)
+
+
+async def _release_after(work: Any, call: _Call, manager: Any) -> None:
+    """Release the lock of a detached async call when its work ends."""
+    loop, is_done = asyncio.get_running_loop(), asyncio.Event()
+
+    def wake() -> None:
+        with suppress(RuntimeError):  # the work has outlived the loop
+            loop.call_soon_threadsafe(is_done.set)
+
+    try:
+        when_done(work, wake)
+        await is_done.wait()
+    except asyncio.CancelledError:
+        # `asyncio.run` cancels this task, and waits for it, as soon as the program has seen the work end.
+        if not has_ended(work):
+            raise
+    await call.end(manager).__aexit__(None, None, None)
 
 
 def _is_async(function: Callable[..., Any], redis: Any) -> bool:

@@ -13,6 +13,7 @@ an awaitable that has public methods, such as an ORM model.
 from __future__ import annotations
 
 import asyncio
+import atexit
 import concurrent.futures
 import contextlib
 import inspect
@@ -42,6 +43,10 @@ _OBJECTS_MAX = 200
 _WIDTH_MAX = 50
 _LAYERS_MAX = 100
 _PROCESS_POLL_S = 0.02
+_EXIT_WAIT_S = 1.0
+
+_joiners: dict[threading.Thread, Any] = {}
+"""The threads of `when_done`, each with the work that it waits for."""
 
 _GENERATOR_ADVICE = "use a with block inside the generator, or return a list"
 _COROUTINE_ADVICE = "apply locked directly to the async def, and await the result inside it"
@@ -120,17 +125,36 @@ def when_done(work: Any, callback: Callable[[], object]) -> None:
     is_thread = is_a(work, threading.Thread)
 
     def join() -> None:
-        if is_thread:
-            work.join()
-        while _is_alive(work):
-            time.sleep(_PROCESS_POLL_S)
-        callback()
+        try:
+            if is_thread:
+                work.join()
+            while _is_alive(work):
+                time.sleep(_PROCESS_POLL_S)
+            callback()
+        finally:
+            del _joiners[joiner]
 
     if is_a(work, concurrent.futures.Future):
         work.add_done_callback(lambda _: callback())
     else:  # a child may be waiting for this process to exit, so it must not delay that
         is_daemon = not is_thread or work.daemon
-        threading.Thread(target=join, name="resplock-join", daemon=is_daemon).start()
+        joiner = threading.Thread(target=join, name="resplock-join", daemon=is_daemon)
+        _joiners[joiner] = work
+        joiner.start()
+
+
+def has_ended(work: Any) -> bool:
+    """Return whether a future, thread or process has ended, even if `when_done` has not noticed yet."""
+    return bool(work.done()) if is_a(work, concurrent.futures.Future) else not _is_alive(work)
+
+
+@atexit.register
+def _finish_callbacks() -> None:
+    """A program that waits for the work and then exits would otherwise leave its lock until it expires."""
+    deadline = time.monotonic() + _EXIT_WAIT_S
+    for joiner, work in _joiners.copy().items():
+        if joiner.is_alive() and has_ended(work):
+            joiner.join(max(deadline - time.monotonic(), 0.0))
 
 
 def _is_alive(value: Any) -> bool:

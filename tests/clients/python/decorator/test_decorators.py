@@ -30,6 +30,34 @@ from tests.framework.process import ServerProcess
 from tests.framework.waiting import eventually
 from tests.framework.wire import by_field
 
+WAITS_FOR_CHILD = """
+import asyncio, multiprocessing, subprocess, sys, time
+import redis, redis.asyncio, resplock
+
+port, name, kind = sys.argv[1:]
+
+@resplock.locked(redis.Redis(port=port), name)
+def start():
+    if kind == "subprocess":
+        return subprocess.Popen(["cat"], stdin=subprocess.PIPE)
+    child = multiprocessing.get_context("spawn").Process(target=time.sleep, args=(0.1,))
+    child.start()
+    return child
+
+async def main():
+    async with redis.asyncio.Redis(port=port) as client:
+        @resplock.locked(client, name)
+        async def start():
+            return await asyncio.create_subprocess_exec("cat", stdin=subprocess.PIPE)
+
+        await (await start()).communicate(b"\\n")
+
+if kind == "asyncio":
+    asyncio.run(main())
+else:
+    start().communicate() if kind == "subprocess" else start().join()
+"""
+
 
 def sync_job(order: Any, region: str = "eu", *, fails: bool = False) -> Any:
     """Return the key and the fencing token of the current lock."""
@@ -380,6 +408,15 @@ class TestResults:
             child.exitcode if kind == "multiprocessing" else child.returncode
         ) == -signal.SIGKILL
         await asyncio.to_thread(eventually, lambda: token(name) is None)
+
+    @pytest.mark.parametrize("kind", ["subprocess", "multiprocessing", "asyncio"])
+    def test_program_that_exits_after_returned_process_releases_lock(
+        self, server: ServerProcess, name: str, token: Any, kind: str
+    ) -> None:
+        command = [sys.executable, "-c", WAITS_FOR_CHILD, str(server.port), name, kind]
+        done = subprocess.run(command, capture_output=True, text=True)
+        assert (done.returncode, done.stderr) == (0, "")
+        assert token(name) is None
 
     @pytest.mark.parametrize("mocked", ["threading.Thread", "subprocess.Popen"])
     def test_mocked_class_is_not_running_work(self, client: Any, name: str, mocked: str) -> None:
