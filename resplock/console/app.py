@@ -244,7 +244,7 @@ class Console:
 
     async def locks(self, request: Request) -> Response:
         """Return one page of the locks that match the query."""
-        client = (await self._require_user(request)).client
+        user = await self._require_user(request)
         params = request.query_params
         query = locks.Query(
             params.get("name", ""),
@@ -255,16 +255,19 @@ class Console:
         count = int_param(request, "count", range(locks.PAGE_SIZE_MAX + 1)) or locks.PAGE_SIZE
         cursor = params.get("cursor", "")
         try:
-            page = await locks.search(client, query, cursor, count, time.monotonic)
+            page = await locks.search(user.client, query, cursor, count, time.monotonic)
         except ValueError as error:
             raise HTTPException(400, str(error)) from error
+        await user.owners.unmask(page.locks)
         return json_response(page)
 
     async def lock(self, request: Request) -> Response:
         """Return one lock; None if it is free."""
-        client = (await self._require_user(request)).client
+        user = await self._require_user(request)
         key = decode_key(request.query_params.get("id", ""))
-        return json_response({"name": readable(key), "lock": await locks.get_lock(client, key)})
+        if (lock := await locks.get_lock(user.client, key)) is not None:
+            await user.owners.unmask([lock])
+        return json_response({"name": readable(key), "lock": lock})
 
     async def break_terms(self, request: Request) -> Response:
         """Return what breaking a lock would do; None if that is unknown."""

@@ -17,6 +17,7 @@ from resplock.client.protocol.history import client_label
 from resplock.console.client import Argument, Client, Rejected, Unreachable
 from resplock.console.key_ids import encode_key
 from resplock.console.search_text import matches_metadata, show, to_glob
+from resplock.masking import is_from_lock_command, mask, may_be_value
 from resplock.once_markers import describes_marker
 from resplock.resp.quoting import readable
 
@@ -55,6 +56,8 @@ class Holder(msgspec.Struct):
     client: str = ""
     """The client's name, user and address, where known."""
     client_name: str = ""
+    owner_masked: bool = False
+    """Whether `owner` is only a digest, because it may be a stored value; see `owners`."""
 
 
 class Waiter(msgspec.Struct):
@@ -253,15 +256,18 @@ def parse_lock(reply: Reply, *, in_full: bool = False) -> Lock:
     if _is_once_marker(reply):  # it has no holder to break, which would make its job run again
         reply = reply | {b"owner": None, b"mode": b"marker"}
     holders = _holders(reply)
+    mode = (b"data" if reply[b"mode"] == b"data" else reply.get(b"type") or reply[b"mode"]).decode()
+    is_native = is_from_lock_command(mode, has_metadata=bool(reply[b"metadata"]))
+    is_masked = may_be_value(mode, is_from_lock_command=is_native)
     return Lock(
         encode_key(reply[b"key"]),
         readable(reply[b"key"]),
-        (b"data" if reply[b"mode"] == b"data" else reply.get(b"type") or reply[b"mode"]).decode(),
+        mode,
         reply[b"limit"],
         reply[b"version"],
         reply[b"waiter_count"],
         len(holders),
-        [_parse_holder(each) for each in (holders if in_full else holders[:1])],
+        [_parse_holder(each, is_masked) for each in (holders if in_full else holders[:1])],
         [_parse_waiter(each) for each in reply.get(b"waiters", ())[:WAITERS_SHOWN_MAX]],
     )
 
@@ -276,7 +282,8 @@ def _names(holder: Reply) -> list[bytes]:
     """Return the names under which any page shows a holder."""
     owner, name, user, address = map(holder.get, (b"owner", b"client_name", b"user", b"address"))
     label = client_label(user, name, address)
-    return [each for each in (owner, label, _describe_client(holder)) if each]
+    names = (owner, mask(holder[b"owner"]), label, _describe_client(holder))
+    return [each for each in names if each]
 
 
 def _metadata(holder: Reply) -> dict[str, str]:
@@ -287,9 +294,9 @@ def _is_once_marker(reply: Reply) -> bool:
     return describes_marker({name.decode(): value for name, value in reply.items()})
 
 
-def _parse_holder(reply: Reply) -> Holder:
+def _parse_holder(reply: Reply, is_masked: bool) -> Holder:
     return Holder(
-        show(reply[b"owner"]),
+        show(mask(reply[b"owner"]) if is_masked else reply[b"owner"]),
         reply[b"version"],
         reply[b"acquired_at"],
         reply[b"ttl_ms"],
@@ -298,6 +305,7 @@ def _parse_holder(reply: Reply) -> Holder:
         reply.get(b"slot"),
         readable(_describe_client(reply)),
         readable(reply.get(b"client_name") or b""),
+        is_masked,
     )
 
 

@@ -18,6 +18,7 @@ from collections.abc import Callable
 
 from resplock.console.client import Client, Credentials
 from resplock.console.observer import Observer
+from resplock.console.owners import Owners
 
 SESSIONS_MAX = 200
 SESSION_IDLE_S = 12 * 3600.0
@@ -35,6 +36,7 @@ class UserContext:
         self.credentials = credentials
         self.client = client
         self.observer = observer
+        self.owners = Owners(client)
         self.task: asyncio.Task[None] | None = None
         """The task that runs `observer`. It ends when the cluster rejects the credentials."""
 

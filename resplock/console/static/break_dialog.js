@@ -2,11 +2,13 @@
 
 import { AuthError, connection, get, NoReplyError, post } from "./api.js";
 import { capitalize, el, formatDuration, pluralize, setText, truncated } from "./dom.js";
+import { describeOwner, holderName } from "./lock_table.js";
 
 const REASON_BYTES_MAX = 256; // the limit of LOCK.BREAK
 
 /** Open the dialog. done() is called after each attempt. The dialog closes when the signal is aborted. */
 export function breakDialog({ id, lockName, holder, done, signal }) {
+  const name = holderName(holder);
   const reason = el("input", {
     id: "reason",
     autocomplete: "off",
@@ -50,7 +52,7 @@ export function breakDialog({ id, lockName, holder, done, signal }) {
       el(
         "p",
         {},
-        truncated("span", holder.client_name ? `${holder.client_name} (owner ${holder.owner})` : holder.owner, "name"),
+        truncated("span", name === holder.owner ? name : `${name} (${describeOwner(holder)})`, "name"),
         " will lose the lock. ",
         consequence,
         " The application may keep working until it detects the loss.",

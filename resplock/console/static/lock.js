@@ -16,7 +16,7 @@ import {
   truncated,
 } from "./dom.js";
 import { lockHistory } from "./lock_history.js";
-import { holderName } from "./lock_table.js";
+import { describeOwner, holderName } from "./lock_table.js";
 import { lastSearch } from "./locks.js";
 
 const LISTED_MIN = 30; // a reply has room for this many holders, even of the largest size
@@ -109,8 +109,8 @@ export function showLock(main, { argument, query, signal }) {
       holder.acquired_at ? `since ${formatMoment(holder.acquired_at)}` : "",
       holder.permits > 1 ? pluralize(holder.permits, "permit") : "",
       holder.slot === null ? "" : `slot ${holder.slot}`,
-      holder.client_name && `owner ${holder.owner}`,
-      holder.client && `client ${holder.client}`,
+      holderName(holder) !== holder.owner && describeOwner(holder),
+      holder.client && holderName(holder) !== holder.client && `client ${holder.client}`,
       ...Object.entries(holder.metadata).map(([field, value]) => `${field}=${value}`),
     ];
     const item = el(

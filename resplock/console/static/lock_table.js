@@ -111,7 +111,11 @@ function compare(a, b) {
 
 /** Name a holder by its service if its connection has a name, because most clients generate random owners. */
 export function holderName(holder) {
-  return holder?.client_name || holder?.owner;
+  return holder?.client_name || (holder?.owner_masked && holder.client) || holder?.owner;
+}
+
+export function describeOwner({ owner, owner_masked }) {
+  return `owner ${owner}${owner_masked ? ", masked" : ""}`;
 }
 
 function lockRow(lock) {
@@ -140,7 +144,7 @@ function lockRow(lock) {
     setText(service, holderName(oldest) ?? "–");
     setText(others, holder_count > 1 ? `and ${formatCount(holder_count - 1)} more` : "");
     setText(metadata, pairs.join(" "));
-    holder.title = oldest ? [oldest.client, `owner ${oldest.owner}`, ...pairs].filter(Boolean).join("\n") : "";
+    holder.title = oldest ? [oldest.client, describeOwner(oldest), ...pairs].filter(Boolean).join("\n") : "";
     setText(held, oldest?.acquired_at ? formatDuration(now() - oldest.acquired_at) : "–");
     setText(expires, oldest ? formatRemaining(deadline) : "–");
     setText(token, version || "–");

@@ -9,6 +9,7 @@ from collections.abc import Iterator
 import pytest
 from playwright.sync_api import Page, expect
 
+from resplock.masking import mask
 from tests.framework.console import console
 from tests.framework.process import ServerProcess
 from tests.framework.waiting import eventually
@@ -55,6 +56,27 @@ def test_search_finds_what_page_shows(server: ServerProcess, address: str, page:
         page.get_by_role("link", name="Related incidents").click()
         expect(page.get_by_role("table", name="Other").get_by_role("link")).to_have_text([name])
         page.get_by_role("link", name="Locks", exact=True).click()
+
+
+def test_stored_values_are_masked_and_their_locks_can_be_broken(
+    server: ServerProcess, address: str, page: Page
+) -> None:
+    secret = "0123-the-secret-of-a-session"
+    server.call("SET", "masks/library", secret, "NX", "PX", 600_000)
+    server.call("SADD", "masks/set", secret)
+    server.call("LOCK.ACQUIRE", "masks/native", "worker-a", *TTL)
+    page.goto(f"{address}#/locks?name=masks/")
+    table = page.get_by_role("region", name="Matching locks")
+    expect(table.locator(".holder .name")).to_contain_text([server.host, "worker-a", server.host])
+    assert "secret" not in page.content()
+    page.get_by_label("Owner").fill(mask(secret.encode()).decode())
+    expect(table.get_by_role("link")).to_have_text(["masks/library", "masks/set"])
+    table.get_by_role("link").first.click()
+    page.get_by_role("button", name="Break the lock").click()
+    expect(page.get_by_role("dialog")).to_contain_text(server.host)
+    assert "secret" not in page.content()
+    page.keyboard.press("Enter")
+    expect(page.get_by_text("This lock is not held.")).to_be_visible()
 
 
 def test_once_marker_is_no_hold_and_no_incident(
@@ -156,7 +178,7 @@ def test_holders_that_do_not_fit_in_reply_are_counted(
     expect(page.get_by_text("more, which are newer")).to_be_visible()
 
 
-def test_largest_values_are_shown_in_part(server: ServerProcess, address: str, page: Page) -> None:
+def test_largest_values_are_masked(server: ServerProcess, address: str, page: Page) -> None:
     for number in range(20):
         value = f"<p>page {number}</p>\n".ljust(1_000_000, "x")
         assert server.call("SET", f"cache/{number}", value, "EX", 600) == "OK"
@@ -167,10 +189,10 @@ def test_largest_values_are_shown_in_part(server: ServerProcess, address: str, p
     assert len(listed.value.body()) < 20_000
     links = page.get_by_role("region", name="Matching locks").get_by_role("link")
     expect(links).to_have_count(20)
-    page.get_by_label("Owner").fill(page.locator(".holder .name").first.inner_text())
+    page.get_by_label("Owner").fill("<p>page 0<")
     expect(links).to_have_text(["cache/0"])
     links.click()
-    expect(page.locator(".holders .name")).to_have_text(re.compile(r"^<p>page 0.{200,300}…$"))
+    expect(page.locator(".holders")).to_contain_text(re.compile(r"owner <p>p#\w{16}, masked"))
     expect(page.get_by_role("table", name="Holds")).to_contain_text("held")
     assert len(page.content()) < 20_000
     for key in ("list", "hash"):
