@@ -124,7 +124,7 @@ class Console:
     def __init__(self, store: SessionStore, port: int, link_token: str) -> None:
         self._store = store
         self._link_token = link_token
-        self._cookie = f"resplock_console_{port}"
+        self._cookie = f"resplock_session_{port}"
         """The session cookie's name. It includes the port, because browsers share cookies across ports."""
 
     @asynccontextmanager
@@ -185,7 +185,7 @@ class Console:
         """End the session of this browser."""
         await self._store.log_out(await self._require_session(request))
         response = json_response({})
-        response.delete_cookie(self._cookie)
+        response.set_cookie(self._cookie, max_age=0, path=None)
         return response
 
     async def handle_auth_failure(self, request: Request, error: Exception) -> Response:
@@ -201,6 +201,8 @@ class Console:
         response.set_cookie(
             self._cookie,
             session.cookie,
+            # The browser then limits it to PREFIX/api, away from other applications behind a proxy.
+            path=None,
             httponly=True,
             samesite="strict",
             secure=_is_https(request),

@@ -136,6 +136,13 @@ class TestLogin:
         response = await browser.log_in("ann", "secret")
         assert ("Secure" in response.headers["set-cookie"]) == is_secure
 
+    async def test_session_cookie_stays_within_path_prefix(self, open_browser: Open) -> None:
+        """Behind one proxy, the consoles of two clusters would otherwise replace each other's cookie."""
+        browser = await open_browser()
+        await browser.post("/east/api/login", {"user": "ann", "password": "secret"})
+        assert (await browser.get("/east/api/locks")).is_success
+        assert "cookie" not in (await browser.get("/west/api/locks")).request.headers
+
     async def test_logout_invalidates_session_cookie(
         self, open_browser: Open, cluster: FakeCluster
     ) -> None:
