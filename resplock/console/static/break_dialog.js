@@ -56,6 +56,7 @@ export function breakDialog({ id, lockName, holder, done, signal }) {
         " will lose the lock. ",
         consequence,
         " The application may keep working until it detects the loss.",
+        holder.owner_masked ? " If this key holds data instead of a lock, the data is deleted." : "",
       ),
       el("label", { for: "reason" }, "Reason (recorded in the audit log and the history)"),
       reason,

@@ -74,6 +74,7 @@ def test_stored_values_are_masked_and_their_locks_can_be_broken(
     table.get_by_role("link").first.click()
     page.get_by_role("button", name="Break the lock").click()
     expect(page.get_by_role("dialog")).to_contain_text(server.host)
+    expect(page.get_by_role("dialog")).to_contain_text("the data is deleted")
     assert "secret" not in page.content()
     page.keyboard.press("Enter")
     expect(page.get_by_text("This lock is not held.")).to_be_visible()
