@@ -267,7 +267,8 @@ class DryRun(LockTable):
         self.script_clock = self._table.script_clock
         self.set_clock(timestamp_ms)
         self.script_steps_left = limits.SCRIPT_DRY_RUN_STEPS_PER_TURN
-        self.reply_bytes_left = limits.ANSWER_BYTES_PER_ENTRY
+        # Large answers count only in part, and these must fit into one peer message with the logged ones.
+        self.reply_bytes_left = limits.ANSWER_BYTES_PER_ENTRY // limits.LARGE_ANSWER_DIVISOR
         self.keys_left = limits.KEYS_PER_ENTRY
         self.uncharged_steps = 0
         self.totals = Totals()

@@ -93,4 +93,4 @@ def test_hmget_cannot_repeat_long_value_without_limit(trio: Trio) -> None:
     for id in ("n1", "n2"):
         trio[id].node.submit_query(caller, query)
     trio.settle()
-    assert [type(result) for result in caller.take()] == [CommandError] * 2
+    assert ["reply would have more than" in result.text for result in caller.take()] == [True] * 2
