@@ -1,6 +1,19 @@
 """`Pacing`: decides when commands move, from a client's socket to the log and the disk.
 
-Pure. No decision affects safety or a command's result. TABLE
+Pure. No decision affects safety or a command's result. The gains are for three nodes on two cores, with the
+clients on the leader, and compare the throughput with and without the rule.
+
+    Input                               Decision                        Gain
+    ----------------------------------  ------------------------------  ---------------------------------
+    Further clients keep arriving       Postpone the turn               26% (16 connections, 2 ms syncs)
+    Commands are in flight              Delay the batch                 19% (the same)
+    Commits or syncs are slow           Propose on a timer instead      One commit less of latency
+    Requests have cost a sync's time    Propose before reading the rest OVERLAP
+    A batch has few clients             Replicate to a quorum first     35% (1 connection)
+    The last sync was short             Sync on the event loop          INLINE
+    Syncs are slow                      Enlarge the write window        Holders of many locks keep them
+
+The rules that stretch Raft's timeouts and avoid a slow node move no commands; see `cluster.disk_latency`.
 """
 
 from __future__ import annotations

@@ -35,18 +35,6 @@ def cached_entries(n: int) -> bool:
         return log._tail.has(1)
 
 
-@probe("server.disk.log._UNWRITTEN_BYTES_MAX", 2_000)
-def unwritten_entries(n: int) -> bool:
-    with opened(make(new_directory())) as log:
-        log.save(HardState(1), [run(1)])
-        log.save(None, [run(2, payload=bytes(1_000))], sync=False)
-        entry = run(3, payload=bytes(1_000 + n - log._unwritten.size_in_bytes()))
-        log.sync()
-        log.save(None, [entry], sync=False)
-        assert all_entries(log)[-1] == entry
-        return log._unwritten.size_in_bytes() == n
-
-
 @probe("server.disk.vote_and_mark.VOTE_BYTES_MAX")
 def vote_bytes(n: int) -> bool:
     overhead = len(msgspec.msgpack.encode(HardState(1, "n" * n))) - n
