@@ -57,8 +57,13 @@ class SlowDisk:
         """Let no sync finish for this long, and add no delay afterward."""
         self._control[_UNTIL_S], self._control[_DELAY_S] = time.monotonic() + seconds, 0
 
+    @property
+    def delayed_syncs(self) -> int:
+        """The number of syncs that were delayed so far, also after the server has exited."""
+        return int(self._control[_SYNCS])
+
     def delays(self) -> Delays:
         """Return the totals. Raises OSError if the server has exited."""
         pid = int(self._control[_PID])
         cpu_s = cpu_s_of(pid) if pid else 0.0
-        return Delays(int(self._control[_SYNCS]), self._control[_DELAYED_S], cpu_s)
+        return Delays(self.delayed_syncs, self._control[_DELAYED_S], cpu_s)

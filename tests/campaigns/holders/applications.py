@@ -49,7 +49,9 @@ class Application(Client):
         super().__init__(nodes, name, ttl_s, cleanup)
 
     def _start(self) -> None:
-        driver = Driver(_program(self._language), security.driver_settings(self.nodes))
+        self._driver = driver = Driver(
+            _program(self._language), security.driver_settings(self.nodes)
+        )
         self._cleanup.enter_context(closing(driver))
         driver.wait_until_ready()
         ttl_ms = self.ttl_s * 1000
@@ -81,4 +83,9 @@ class Application(Client):
 
     def _expect_none_lost(self, lost: int) -> None:
         if lost:
-            raise Disturbed(f"{self.name} lost at least {lost} of its {len(self.held)} locks")
+            ended = [job for job in self._jobs if job.is_stopping or job.is_done]
+            raise Disturbed(
+                f"{self.name} lost at least {lost} of its {len(self.held)} locks; the first has "
+                f"{[len(keys_of(job.request)) for job in ended[:1]]} keys, and the client logged "
+                f"{[line[-300:] for line in self._driver.diagnostics][-4:]}"
+            )

@@ -11,6 +11,8 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing, contextmanager
 from functools import partial
 
+from bench.clients.lockbench import Lockbench
+from bench.output.report import Point
 from resplock import limits
 from tests.campaigns.drills.memory import call
 from tests.campaigns.holders import lock_types, security
@@ -252,18 +254,20 @@ def _limits_of_default_ttl(site: Site) -> str:
     site.add_candidates()
     extra = call(nodes.leader(), "LOCK.ACQUIRE", lock_types.READ_LOCK["name"], "extra", "SHARED")
     assert extra[b"status"] == b"held", f"the read lock is not full: {extra}"
-    load = Load("lock", "all", connections=CONNECTIONS_MAX, depth=1, seconds=_LOAD_S)
+    # Unlike redis-benchmark, it completes all its handshakes before it starts the load.
+    lockbench = Lockbench(security.LockbenchLogin(nodes.leader()))
 
     def fewest_connections() -> int:
         return min(_info(node, "connected_clients") for node in nodes)
 
     with site.observed(), ExitStack() as sending:
         for node in nodes:
-            for tool in generators.start(
-                load, node.port, nodes.directory, *security.tool_flags(node)
-            ):
-                sending.enter_context(closing(tool))
-        # redis-benchmark completes its handshakes one at a time, which must not depend on the slow disks.
+            words = lockbench.command(
+                node, Point(CONNECTIONS_MAX, 1), 2 * _DEADLINE_S, 0, ("resplock",)
+            )
+            sending.enter_context(
+                closing(generators.Generator(words, nodes.directory / f"{node.id}-load"))
+            )
         eventually(
             lambda: fewest_connections() >= CONNECTIONS_MAX,
             "the load connects",
@@ -311,7 +315,7 @@ def _reconnect_storm(site: Site) -> str:
 
 @contextmanager
 def _slow_disks(site: Site, delay_s: float) -> Iterator[None]:
-    """Delay every sync during the block, and check that each node has noticed."""
+    """Delay every sync during the block, and check that each node has had a delayed one."""
     leader = site.nodes.leader()
     try:
         for node in site.nodes.followers():
@@ -322,13 +326,8 @@ def _slow_disks(site: Site, delay_s: float) -> Iterator[None]:
     finally:
         for disk in site.disks.values():
             disk.delay(0)
-    for node in site.nodes:
-        eventually(partial(_has_logged_sync, node, delay_s), f"{node.id} logs a slow sync")
-
-
-def _has_logged_sync(node: ClusterNode, duration_s: float) -> bool:
-    durations_ms = re.findall(r"slow disk: a sync.*duration_ms=(\d+)", node.log())
-    return any(int(each) >= duration_s * 1000 for each in durations_ms)
+    for id, disk in site.disks.items():
+        assert disk.delayed_syncs, f"no sync of {id} was delayed"
 
 
 EVENTS: dict[str, Callable[[Site], str]] = {

@@ -61,6 +61,16 @@ def driver_settings(nodes: Sequence[ClusterNode]) -> dict[str, object]:
     return {"urls": urls, "ca_file": str(_ca_file(nodes[0]))}
 
 
+class LockbenchLogin:
+    """The TLS settings and login of `Lockbench`."""
+
+    def __init__(self, node: ClusterNode) -> None:
+        self._ca_file = _ca_file(node)
+
+    def client_flags(self) -> list[str]:
+        return ["-t", str(self._ca_file), "-u", "ops", "-a", _PASSWORD]
+
+
 def tool_flags(node: ClusterNode) -> tuple[str, ...]:
     """Return the flags of redis-benchmark. It needs `ops`: a restricted user cannot pipeline scripts."""
     return ("--tls", "--cacert", str(_ca_file(node)), "--user", "ops", "-a", _PASSWORD)
