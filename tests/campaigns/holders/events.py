@@ -260,14 +260,10 @@ def _limits_of_default_ttl(site: Site) -> str:
     def fewest_connections() -> int:
         return min(_info(node, "connected_clients") for node in nodes)
 
-    with site.observed(), ExitStack() as sending:
-        for node in nodes:
-            words = lockbench.command(
-                node, Point(CONNECTIONS_MAX, 1), 2 * _DEADLINE_S, 0, ("resplock",)
-            )
-            sending.enter_context(
-                closing(generators.Generator(words, nodes.directory / f"{node.id}-load"))
-            )
+    first, *others = nodes
+    point = Point(CONNECTIONS_MAX * len(NODES), 1)
+    words = lockbench.command(first, point, 2 * _DEADLINE_S, 0, ("resplock",), others=others)
+    with site.observed(), closing(generators.Generator(words, nodes.directory / "load")):
         eventually(
             lambda: fewest_connections() >= CONNECTIONS_MAX,
             "the load connects",
