@@ -317,3 +317,18 @@ def test_resync_continues_after_leader_change() -> None:
     assert is_degraded(trio["n3"])
     pass_until(trio, lambda: not is_degraded(trio["n3"]))
     assert values(trio)["n3"] == b"right"
+
+
+def test_resync_continues_after_link_was_down_during_a_check() -> None:
+    trio = trio_of(every_ms=2_000)
+    diverged = trio["n3"]
+    diverge(diverged, "a", b"wrong")
+    trio.sends_snapshots = False
+    pass_until(trio, lambda: diverged.node.core.is_suspended)
+    trio.unlink(diverged)
+    trio["n1"].recipients.clear()
+    trio.pass_time(2 * 2_000)
+    trio.sends_snapshots = True
+    trio.link(diverged)
+    trio.pass_time(3 * limits.RESYNC_REQUEST_INTERVAL_MS)
+    assert values(trio) == {"n1": b"right", "n2": b"right", "n3": b"right"}
