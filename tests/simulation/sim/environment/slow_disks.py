@@ -21,6 +21,8 @@ _HANDOVER = 30 * S
 _STABLE = 8 * S
 """The shortest tenure that counts as stable. It outlasts `limits.SLOW_DISK_MS` and a handover."""
 _STALL = 9 * S
+_LEADER_LAG = 100 * MS
+"""How much longer the leader's stall lasts, so that its followers have time to depose it."""
 _NETWORK_SYNC = 2 * MS
 _GRACE_AFTER_STALL = 2 * S
 _ROUNDS = 12
@@ -167,7 +169,8 @@ class SlowDisks(Phase):
     def _stall(self, hosts: list[Host]) -> Process:
         """Stall these disks once, and return the leader as soon as the cluster has recovered."""
         for host in hosts:
-            host.sync_delay = _STALL
+            is_leader = host.process is not None and host.process.core.is_leader
+            host.sync_delay = _STALL + (_LEADER_LAG if is_leader else 0)
         self._world.run(self._world.now + S)
         self._speed_up()
         self._world.run(self._world.now + _STALL - S)
@@ -225,7 +228,8 @@ class SlowDisks(Phase):
         before = self._await_recovery().core.term
         leader = self._stall(hosts)
         is_current = all(host.release == levels.NEWEST for host in hosts)
-        if leader.core.term != before and is_current and not self._knobs.leader_priorities:
+        has_equal_priorities = len(set(self._knobs.leader_priorities)) == 1
+        if leader.core.term != before and is_current and has_equal_priorities:
             raise Violation("I120: the leader changed, although all disks stalled together")
         leader.suspend()
         self._await(
