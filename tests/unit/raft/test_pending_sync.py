@@ -127,6 +127,15 @@ def test_entries_replaced_during_sync_are_acknowledged_only_after_next_one(
     assert (core.log.stable_index, core.applied_index) == (2, 2)
 
 
+def test_queued_acknowledgment_is_dropped_when_its_term_ends(cluster: Cluster) -> None:
+    """The vote is queued between the two acknowledgments, so the second does not replace the first."""
+    receive(cluster, append(3))
+    receive(cluster, VoteRequest(2, N3, N2, 1, 1, transfer=True))
+    receive(cluster, AppendRequest(2, N3, N2, 1, 1, 2, 0, (batch(2, 2),)))
+    finish_sync(cluster)
+    assert finish_sync(cluster) == [VoteReply(2, N2, N3, False), AppendReply(2, N2, N3, True, 2)]
+
+
 def test_snapshot_installed_during_sync_is_acknowledged_after_next_one(cluster: Cluster) -> None:
     core, meta = cluster.core("n2"), SnapshotMeta(9, 1, 0, cluster.bootstrap)
     cluster.in_flight[:] = [Snapshot(N1, N2, meta, ())]

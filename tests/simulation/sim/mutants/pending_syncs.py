@@ -6,7 +6,6 @@ from resplock.node.turn import TurnDriver
 from resplock.raft import follower
 from resplock.raft.core import RaftCore
 from resplock.raft.log import RaftLog
-from resplock.raft.replica import Replica
 from tests.simulation.sim.environment.world import MS, S
 from tests.simulation.sim.mutants.mutation import BUSY, Patch, edit_source, mutant_with
 
@@ -49,12 +48,6 @@ def sync_releases_later_acknowledgments(patch: Patch) -> None:
     """Pitfall 2: the end of a sync also sends the replies that were queued while it was pending."""
     queued = "tuple(self._node.core.to_send_after_persist)"
     edit_source(patch, TurnDriver.on_synced, "send(messages)", f"send(messages + {queued})")
-
-
-@mutant_with(**CONFLICTS)
-def queued_acknowledgment_outlives_its_term(patch: Patch) -> None:
-    """Pitfall 2: a follower acknowledges entries that a later leader replaced before their sync."""
-    edit_source(patch, Replica.become_follower, "self.to_send_after_persist.clear()", "pass")
 
 
 @mutant_with(**UNEVEN_DISKS)
