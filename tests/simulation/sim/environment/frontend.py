@@ -122,5 +122,5 @@ class Frontend(Clients):
         """Write the warning to the trace."""
         self._process.world.note(self._process.id, kind)
 
-    def _set_event_collection(self, enabled: bool) -> None:
+    def _set_event_collection(self, enabled: bool, includes_commands: bool) -> None:
         """Do nothing: the simulator's `Observer` collects all events; see `PublishingReplicaChecker`."""
