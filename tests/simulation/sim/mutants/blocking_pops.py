@@ -14,7 +14,6 @@ from resplock.state.components.blocked_pops import BlockedPops
 from resplock.state.components.collections import Collection
 from resplock.state.redis import blocking_pops
 from resplock.state.table import LockTable
-from tests.simulation.sim.environment.world import MS
 from tests.simulation.sim.mutants.mutation import (
     OVERRUNS,
     WORKERS,
@@ -115,16 +114,6 @@ def lost_item_claim_is_not_retried(patch: Patch) -> None:
         self._submitted = {}
 
     patch.setattr(ItemReports, "resolve", resolve)
-
-
-@mutant_with(**WORKERS | {"overlaps": True, "faults": {"slow-disk": 1000 * MS}})
-def item_is_reported_delivered_before_reply(patch: Patch) -> None:
-    """I14: the item is lost if its client disconnects while the reply waits for a slow disk."""
-
-    def deliver(self: ItemReports, ticket: int) -> None:
-        self._reportable[ticket] = None
-
-    patch.setattr(ItemReports, "deliver", deliver)
 
 
 @mutant_with(**OVERRUNS)

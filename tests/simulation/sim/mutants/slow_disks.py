@@ -43,7 +43,8 @@ def elections_do_not_back_off(patch: Patch) -> None:
 
 @mutant_with(
     **SLOW_RIVALS
-    | {"slow_sync": 6 * S, "announces_losses": True, "clients": 1, "operations_per_s": 1}
+    | {"servers": 5, "slow_sync": 6 * S, "announces_losses": True}
+    | {"clients": 1, "operations_per_s": 1}
 )
 def lost_election_ends_backoff(patch: Patch) -> None:
     """I80: if a sync outlasts a voter's grace, the rivals of a split vote split every later vote too."""

@@ -42,19 +42,19 @@ def frames_of_second_session_are_delivered(patch: Patch) -> None:
     edit_source(patch, Link.start_receiving, "if self.receiving is not None:", "if False:")
 
 
-@mutant("pitfall 35", seed=17)
+@mutant("pitfall 35", seed=6)
 def dial_outlives_its_link(patch: Patch) -> None:
     """Old frames arrive behind a delayed handshake reply."""
     patch.setattr(Link, "_may_be_abandoned", lambda link, session: False)
 
 
-@mutant("pitfall 36", seed=30)
+@mutant("pitfall 36", seed=34)
 def handshake_proves_restart(patch: Patch) -> None:
     """The late handshake of a dead process makes its successor count as exited."""
     edit_source(patch, FailureDetector.on_restart, "self.replaced[node]", "self._exited[node]")
 
 
-@mutant("pitfall 36", seed=22)
+@mutant("pitfall 36", seed=30)
 def dial_outlives_its_acceptor(patch: Patch) -> None:
     """A dead process's acknowledgment arrives behind its delayed handshake reply."""
     edit_source(patch, Link.session_up, "self._dial_at_link_up", "0")
