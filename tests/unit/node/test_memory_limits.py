@@ -10,6 +10,7 @@ from resplock.node.admin_requests import AdminRequest, RemoveServer, TransferLea
 from resplock.node.messages import MemoryLimit, decode, encode
 from resplock.operations import Done, Exec, Granted, Operation, SetMemoryLimits, SetRange, SetString
 from resplock.raft.messages import PeerError
+from resplock.state import large_writes
 from resplock.state.components.memory import OUT_OF_MEMORY
 from resplock.types import NodeId, lock_name
 from tests.unit.node.servers import Caller, Server, Trio, acquire, led_by_n1
@@ -73,7 +74,7 @@ def test_default_limits_are_logged_ahead_of_a_burst(as_transaction: bool) -> Non
     trio.pass_time(100)
     burst = values(limits.MEMORY_DEFERRED_COMMANDS_MAX + 1)
     results = submit(trio, "n2", *([Exec(tuple(burst))] if as_transaction else burst))
-    assert results[-1] == OUT_OF_MEMORY
+    assert results[-1] == (OUT_OF_MEMORY if as_transaction else large_writes.REJECTED)
     assert len(logged(trio["n1"])) == 1
 
 

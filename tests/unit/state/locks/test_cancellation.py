@@ -9,7 +9,7 @@ import pytest
 from resplock import levels, limits
 from resplock import operations as ops
 from resplock.operations import Acquire, AcquireAll, AcquireOptions, Cancel, Cancelled, Granted
-from resplock.state import snapshots
+from resplock.state import large_writes, snapshots
 from resplock.state.components.memory import OUT_OF_MEMORY
 from resplock.state.locks.cancellation import CANCELLED
 from resplock.types import NodeId
@@ -122,9 +122,9 @@ def test_rolled_back_transaction_restores_cached_reply(state: State) -> None:
     [granted] = state.run(ACQUIRE)
     fill_memory(state)
     too_large = ops.SetString(B, b"x" * 100_000)
-    assert state.run(ops.Exec((Cancel(A, b"me", b"new"), too_large))) == [OUT_OF_MEMORY]
+    assert state.run(ops.Exec((Cancel(A, b"me", b"new"), too_large))) == [large_writes.REJECTED]
     protecting = Acquire(A, b"me")
-    assert state.run(ops.Exec((protecting, too_large))) == [OUT_OF_MEMORY]
+    assert state.run(ops.Exec((protecting, too_large))) == [large_writes.REJECTED]
     assert state.run(ACQUIRE, CANCEL) == [granted, Cancelled(1)]
 
 

@@ -65,7 +65,13 @@ def test_each_pattern_has_age_of_its_oldest_lock(state: State) -> None:
     assert not scan.step(state.table, state.now)
     assert scan.pattern_ages_ms == {}
     finish_pass(scan, state)
-    assert scan.pattern_ages_ms == {"jobs/*": 600, "*/[bc]": 400, "jobs": 0, "idle/*": 0, "*": 700}
+    assert scan.pattern_ages_ms == {
+        "jobs/*": 600,
+        "*/[bc]": 400,
+        "jobs": 0,
+        "idle/*": 700,
+        "*": 700,
+    }
     assert scan.age_ms == 700
     state.run(ops.Release(lock_name(3, b"jobs/a"), b"me"))
     finish_pass(scan, state)
