@@ -211,7 +211,7 @@ def stray_node_never_yields(patch: Patch) -> None:
     edit_source(patch, RivalCheck.finish_round, "has_yielded=True", "has_yielded=False")
 
 
-@mutant("J1", seed=10)
+@mutant("J1", seed=74)
 def revived_cluster_serves_beside_ignored_one(patch: Patch) -> None:
     """As in 0.7.0, the nodes that get --ignore-cluster first do not wait for the others."""
     edit_source(patch, RivalCheck._other_clusters, 'not in ("",', 'not in ("", self.ignored_id,')
