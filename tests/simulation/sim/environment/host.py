@@ -657,12 +657,20 @@ class Process(TurnIO):
         if ready.committed:  # with a delay, a turn applies one entry, or one piece of it
             entry = ready.committed[0]
             commands = min(entry.last - entry.first + 1, limits.OPERATIONS_PER_YIELD)
-            self._busy_us += commands * self.host.command_delay
             command_us = self.host.command_delay or _COMMAND_US
             self.node.pacing.apply_rate.record(commands, commands * command_us / S)
+        before = self._executed_index()
         self.observer.advance(ready, self._is_late)
+        if ready.committed:  # a piece can end early, or in the middle of a command
+            executed = min(max(self._executed_index() - before, 1), commands)
+            self._busy_us += executed * self.host.command_delay
         self.simulation.safety.advanced(self, ready)
         self._crash_point()
+
+    def _executed_index(self) -> int:
+        """Return the index of the last command that has started, even if its entry is not complete."""
+        node = self.node
+        return node.table.applying_index if node.applier.has_long_entry else node.core.applied_index
 
     def _is_late(self) -> bool:
         """Return whether this turn has used up its time for applying: always or never, depending on the
