@@ -66,7 +66,7 @@ def command_overtakes_wait(patch: Patch) -> None:
     patch.setattr(scheduler, "may_follow_wait", lambda command, argv: True)
 
 
-@mutant("H12", seed=14)
+@mutant("H12", seed=54)
 def lost_wait_is_resubmitted_after_later_one(patch: Patch) -> None:
     """The waits of one connection count as unrelated clients."""
     patch.setattr(forwarded_outcomes, "wait_group_of", lambda client: None)
