@@ -163,7 +163,7 @@ def lease_renewal_waits_for_apply(patch: Patch) -> None:
     edit_source(patch, LeaseRenewals.start_turn, old, f"{old} and {is_applied}")
 
 
-@mutant("H16", seed=111)
+@mutant("H16", seed=567)
 def leader_steps_down_during_first_slow_sync(patch: Patch) -> None:
     """As in 0.9.0, the leader waits only for followers that have announced a slow sync."""
     edit_source(patch, replication.tick, "2 * replica.config.election_ticks", "0")
