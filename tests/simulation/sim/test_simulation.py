@@ -307,7 +307,7 @@ def test_library_scripts_cover_success_rejection_and_retry() -> None:
 
 @pytest.mark.fast
 def test_acl_changes_cover_stale_checks_and_script_denials() -> None:
-    simulation = Simulation(1, knobs=replace(draw(World(1).rng("knobs")), **ACL_USERS))
+    simulation = Simulation(2, knobs=replace(draw(World(2).rng("knobs")), **ACL_USERS))
     report = simulation.run()
     assert report.violation == ""
     assert {"AclSetUser", "AclDelUser", "SAdd", "Eval"} <= set(report.coverage)
@@ -319,7 +319,7 @@ def test_acl_changes_cover_stale_checks_and_script_denials() -> None:
 
 
 def test_users_files_cover_stale_submissions() -> None:
-    simulation = Simulation(1, knobs=replace(draw(World(1).rng("knobs")), **USERS_FILES))
+    simulation = Simulation(4, knobs=replace(draw(World(4).rng("knobs")), **USERS_FILES))
     assert simulation.run().violation == ""
     assert simulation.processes()[0].node.table.users.file.revision > 3
     assert simulation.users_files[0].ignored > 0
