@@ -78,7 +78,7 @@ def lost_batch_waits_for_timeout(patch: Patch) -> None:
     patch.setattr(Forwarder, "_reveal_losses", lambda forwarder, leader: None)
 
 
-@mutant("H9", seed=2)
+@mutant("H9", seed=122)
 def transaction_is_resubmitted_after_disconnect(patch: Patch) -> None:
     """The check for disconnected clients ignores the steps of a transaction."""
     patch.setattr(backlog, "Exec", ())
@@ -130,7 +130,7 @@ def lag_is_measured_by_heartbeats(patch: Patch) -> None:
     )
 
 
-@mutant("H15", seed=507)
+@mutant("H15", seed=211)
 def ping_overtakes_lease_check(patch: Patch) -> None:
     """As in 0.8.0, a resumed node replies to PING before its next turn closes the connection."""
     patch.setattr(connection_handlers, "_close_expired_holders", lambda context: None)
@@ -149,7 +149,7 @@ def write_window_has_fixed_size(patch: Patch) -> None:
     patch.setattr(write_window, "_SIZE_MIN", limits.WRITE_WINDOW_COMMANDS)
 
 
-@mutant("H16", seed=15)
+@mutant("H16", seed=927)
 def write_window_grows_slowly_on_slow_disks(patch: Patch) -> None:
     """As in 0.10.0, the renewals of many locks need several round trips to open the window."""
     patch.setattr(Pacing, "write_window_room", 0)
