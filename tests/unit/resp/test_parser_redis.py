@@ -208,7 +208,7 @@ def test_parser_rejects_malformed_input_that_redis_tolerates(
 
 
 @pytest.mark.parametrize(
-    "argv", [[b""] * 1025, [b"$1"] * 70_000, [b"x" * 65_537], [b"\r\n" * 65_000] * 20]
+    "argv", [[b""] * 1025, [b"$1"] * 70_000, [b"x" * 1_048_577], [b"\r\n" * 65_000] * 20]
 )
 def test_oversized_command_ends_at_same_byte_as_in_redis(redis: Redis, argv: list[bytes]) -> None:
     data = array(b"EVAL", b"return #ARGV", b"0", *argv) + array(b"PING")

@@ -34,13 +34,14 @@ SURVIVING_HANDLERS = {
     "node/requests/contended_fast_path.py:dry_run_rejections": "the command is applied instead",
     "node/requests/reads.py:evaluate": "the query would stop every node in turn",
     "server/disk/snapshot_job.py:_write": "the event loop exits the process",
+    "server/disk/sync_thread.py:_run": "the event loop exits the process",
     "server/history/recorder.py:flush": "the history would fail on every node",
     "server/history/worker.py:_surviving": "the history would fail on every node",
     "server/recovery/hashing.py:_work": "all nodes hash the same state at the same time",
     "server/recovery/rebuild.py:_rebuild": "the node stays stuck",
     "server/recovery/resync.py:_save_differences": "the state is about to be discarded",
 }
-"""The handlers that survive a failed assertion, and why. All of them concern the state machine."""
+"""The handlers that survive a failed assertion, and why."""
 JOURNAL = "state/journal/journal.py"
 """Its hooks pass every error to `server/history/recorder.py`."""
 AWAITED_TASKS = {
