@@ -12,7 +12,6 @@ from functools import partial
 from resplock import limits
 from resplock.node import Node
 from resplock.node.blocking.connection_lease import ConnectionLease
-from resplock.node.cluster.disk_latency import DiskLatencies
 from resplock.node.cluster.failure_detector import FailureDetector
 from resplock.node.forwarder import Forwarder
 from resplock.node.lease_renewals import LeaseRenewals
@@ -167,12 +166,6 @@ def lease_renewal_waits_for_apply(patch: Patch) -> None:
 def leader_steps_down_during_first_slow_sync(patch: Patch) -> None:
     """As in 0.9.0, the leader waits only for followers that have announced a slow sync."""
     edit_source(patch, replication.tick, "2 * replica.config.election_ticks", "0")
-
-
-@mutant("H16", seed=567)
-def slow_follower_deposes_leader_in_first_slow_sync(patch: Patch) -> None:
-    """As in 0.9.0, followers wait only for a leader that has announced a slow sync."""
-    edit_source(patch, DiskLatencies.grace_ms, "id == self._core.leader_id", "False")
 
 
 @mutant("H16", seed=279)
