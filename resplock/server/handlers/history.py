@@ -24,8 +24,8 @@ from resplock.server.handlers.context import Handler, ServerContext
 from resplock.server.handlers.fanout import Fanout
 from resplock.server.history.break_terms import break_terms
 from resplock.server.history.files import sqlite_problem
+from resplock.server.history.filters import selects_key
 from resplock.server.history.merge import merge
-from resplock.server.history.recorder import selects_key
 from resplock.server.history.rows import FOREVER, Answer, Query
 from resplock.types import lock_name
 

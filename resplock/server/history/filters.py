@@ -125,3 +125,12 @@ def _to_glob(element: frozenset[int] | None) -> str:
         run = [chr(byte) for _, byte in pairs]
         parts.append(f"{run[0]}-{run[-1]}" if len(run) > 2 else "".join(run))
     return f"[{''.join(parts)}{'-' * (ord('-') in element)}]"
+
+
+def selects_key(query: Query, key: bytes) -> bool:
+    """Return whether a key matches a query's pattern, and its caller may read it."""
+    if query.match is not None and not glob.compile(query.match)(key):
+        return False
+    return query.readable is None or any(
+        glob.compile(pattern)(key) if pattern else not key for pattern in query.readable
+    )

@@ -17,7 +17,7 @@ from resplock.operations import unpack_sender
 from resplock.resp.quoting import printable
 from resplock.server.clocks import now_ms, unix_ms
 from resplock.server.history import rows
-from resplock.server.history.filters import owner_patterns, row_filter
+from resplock.server.history.filters import owner_patterns, row_filter, selects_key
 from resplock.server.history.rows import Answer, HoldRow, Progress, Query
 from resplock.server.history.worker import Batch, Worker
 from resplock.server.reporting.throttled_warnings import ThrottledWarnings
@@ -291,15 +291,6 @@ class Recorder:
                 now_at = clock_ms + table.unix_offset_ms
                 gaps.append(Gap("masked", EVERYTHING, hold.acquired_at, now_at))
         return found, gaps
-
-
-def selects_key(query: Query, key: bytes) -> bool:
-    """Return whether a key matches a query's pattern, and its caller may read it."""
-    if query.match is not None and not glob.compile(query.match)(key):
-        return False
-    return query.readable is None or any(
-        glob.compile(pattern)(key) if pattern else not key for pattern in query.readable
-    )
 
 
 def _opened_at(connection: ClientConnection) -> int:
