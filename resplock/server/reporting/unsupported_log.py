@@ -18,6 +18,7 @@ from resplock.redis.unsupported import NOT_ALLOWED_IN_SCRIPTS
 from resplock.resp.commands import find
 from resplock.resp.limit_errors import exceeded_limit
 from resplock.resp.oversized import Oversized
+from resplock.resp.quoting import printable
 from resplock.server.reporting.throttled_warnings import ThrottledWarnings
 
 _REPLY_BYTES_MAX: Final = 512
@@ -76,7 +77,7 @@ class UnsupportedLog:
         if script := _SCRIPT_NAME.search(reply[:_REPLY_BYTES_MAX]):
             fields["script"] = script[1].decode()
         if key := _first_key(command):
-            fields["key_pattern"] = pattern_of(key).decode(errors="backslashreplace")
+            fields["key_pattern"] = printable(pattern_of(key))
         kind = "unsupported script" if limit.startswith(b"the script") else "unsupported size"
         # Every rejected value can have another size.
         subject = _GOT.sub("", " ".join(fields.values()))

@@ -268,8 +268,8 @@ class Server(ServerProcess):
         self._bystander.check(latency_s_max)
         grown_mb = self.peak_mb - before_mb
         assert grown_mb < grows_mb_max, f"grew by {grown_mb:.0f} MB"
-        # Each unsupported name gets a line. test_unsupported_log.py checks the bound on those lines.
-        ignored = re.compile("snapshot taken|unsupported (command|script)")
+        # Each unsupported name or size gets a line. test_unsupported_log.py checks the bound on those lines.
+        ignored = re.compile("snapshot taken|unsupported (command|script|size)")
         new = [line for line in self.log_lines[lines:] if not ignored.search(line)]
         assert len(new) <= lines_max, "\n".join(new[:50])
         self.assert_clean_log()

@@ -9,6 +9,7 @@ import pytest
 
 from resplock import limits
 from tests.framework.replies import parse_replies
+from tests.framework.waiting import eventually
 from tests.integration.attacks.server import Link, Server, array
 
 INJECTIONS = [
@@ -77,10 +78,19 @@ def test_argument_cannot_inject_replies_or_log_lines(server: Server, text: bytes
                 line = received.split(b"\r\n")[0]
                 assert not set(line) & set(b"\r\n\0")
                 assert len(line) <= 1 + 1_024
-    assert (
-        text.strip()[:20].decode("latin-1") not in "\n".join(server.log_lines) or not text.strip()
-    )
+    # An oversized key is logged by its pattern, which starts like the key.
+    lines = [line.partition(" key_pattern=")[0] for line in server.log_lines]
+    assert text.strip()[:20].decode("latin-1") not in "\n".join(lines) or not text.strip()
     assert "\x1b" not in server.log()
+
+
+def test_oversized_key_cannot_inject_log_lines(server: Server) -> None:
+    with server.connect() as link:
+        link.call(b"SET", b"\x1b[J\nforged" + b"." * 2_000, b"v")
+    eventually(lambda: "forged" in server.log())
+    [line] = [line for line in server.log_lines if "forged" in line]
+    assert "unsupported size" in line
+    assert "\x1b" not in line
 
 
 def test_client_name_cannot_inject_client_list_lines(server: Server) -> None:
