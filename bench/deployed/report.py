@@ -86,7 +86,9 @@ def headline(results: Dataset, *, with_ratios: bool = True) -> str:
 
 def _command_and_release(results: Dataset) -> str:
     arguments = f' ARGS="{results.arguments}"' if results.arguments else ""
-    version = short_version(results.versions[dataset.LEADER_ONLY])
+    version = short_version(
+        results.versions.get(dataset.COMPILED_CLUSTER) or results.versions[dataset.LEADER_ONLY]
+    )
     return f"`make bench-deployed{arguments}`, for {version}"
 
 
