@@ -203,8 +203,6 @@ EAGER_REPLICATION_MS = 10_000
 """After a WAIT has blocked, the leader sends entries immediately to all followers for this long."""
 POSTPONEMENTS_MAX = 4
 """How many times one turn may be postponed to read more from the sockets."""
-REQUEST_US = 48
-"""The approximate CPU time that a leader spends on a request over TLS, from the read to the reply."""
 BATCH_COMMANDS_TARGET = 96
 """The leader proposes a batch of this size without waiting for earlier entries to commit. With more
 connections than this, it processes one batch while its followers sync another (2% to 7% more throughput with

@@ -8,9 +8,8 @@ clients on the leader, and compare the throughput with and without the rule.
     Further clients keep arriving       Postpone the turn               26% (16 connections, 2 ms syncs)
     Commands are in flight              Delay the batch                 19% (the same)
     Commits or syncs are slow           Propose on a timer instead      One commit less of latency
-    Requests have cost a sync's time    Propose before reading the rest OVERLAP
     A batch has few clients             Replicate to a quorum first     35% (1 connection)
-    The last sync was short             Sync on the event loop          INLINE
+    The last sync was short             Sync on the event loop          17% (1 connection, local disk)
     Syncs are slow                      Enlarge the write window        Holders of many locks keep them
 
 The rules that stretch Raft's timeouts and avoid a slow node move no commands; see `cluster.disk_latency`.
@@ -88,19 +87,6 @@ class Pacing:
         nodes = max(len(self._core.configuration.voters), 1)
         return self.apply_rate.commands_in(excess_ms / 1000) // nodes
 
-    @property
-    def is_batch_due(self) -> bool:
-        """Whether the leader's disk is idle, and the queued commands have cost as much CPU time as a sync.
-
-        Their sync can then overlap with reading the other sockets. Otherwise, all clients end up in one
-        batch, and the node alternates between working and waiting.
-        """
-        core, sync_us = self._core, self._disks.mean_sync_us
-        if sync_us < limits.INLINE_SYNC_US_MAX or core.is_syncing or not core.is_leader:
-            return False
-        backlog = self._backlog
-        return len(backlog.batch.clients) * limits.REQUEST_US >= sync_us and backlog.can_dispatch()
-
     def should_postpone_turn(self) -> bool:
         """Return whether to read the sockets again before the next turn, because commands keep arriving.
 
@@ -127,7 +113,7 @@ class Pacing:
         ones complete, or for `batch_interval_ms`. A single client never waits.
         """
         inflight, target = self._pipeline.commands, limits.BATCH_COMMANDS_TARGET
-        if len(self._backlog.batch.operations) >= min(2 * inflight, target) or self.is_batch_due:
+        if len(self._backlog.batch.operations) >= min(2 * inflight, target):
             return False
         interval_ms = self.batch_interval_ms
         if not interval_ms or (inflight >= target and not self._disks.is_slow):

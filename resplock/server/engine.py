@@ -235,11 +235,6 @@ class Engine(TurnIO):
             self._scheduled = True
             self._loop.call_soon(self._next_turn)
 
-    def run_turn_if_due(self) -> None:
-        """Run a turn before the other sockets are read, if enough commands wait. Call this after a read."""
-        if self.node.pacing.is_batch_due:
-            self._run_turn()
-
     # --- PeerEvents ------------------------------------------------------------------------------
 
     def link_up(self, peer_id: NodeId, incarnation: int, level: int) -> None:

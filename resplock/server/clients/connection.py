@@ -123,10 +123,6 @@ class Connection(asyncio.Protocol):
             self.close()
 
     def data_received(self, data: bytes) -> None:
-        self._receive(data)
-        self._engine.run_turn_if_due()
-
-    def _receive(self, data: bytes) -> None:
         # If the turn's time is used up, the data is only buffered below, and runs in a later turn.
         if len(data) > _SHORT_READ_BYTES and self.flow.turn_budget.is_spent():
             self.end_turn()

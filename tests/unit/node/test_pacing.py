@@ -79,21 +79,6 @@ def test_leader_with_slow_disk_proposes_at_intervals_without_waiting_for_commit(
     assert core.last_index > last_index
 
 
-def test_batch_is_due_once_it_has_cost_as_much_as_a_sync(trio: Trio) -> None:
-    for server in (trio["n1"], trio["n2"]):
-        sync(server, 2_000, count=100)
-        submit(server, 1_900 // limits.REQUEST_US)
-        assert not server.node.pacing.is_batch_due
-        submit(server, 5)
-        assert server.node.pacing.is_batch_due == server.node.core.is_leader
-
-
-def test_no_batch_is_due_early_on_disk_that_syncs_inline(trio: Trio) -> None:
-    sync(trio["n1"], limits.INLINE_SYNC_US_MAX // 2, count=100)
-    submit(trio["n1"], 1_000)
-    assert not trio["n1"].node.pacing.is_batch_due
-
-
 def test_follower_needs_no_batch_timer(trio: Trio) -> None:
     sync(trio["n2"], limits.SLOW_SYNC_MS * 1000)
     submit(trio["n2"], 1)

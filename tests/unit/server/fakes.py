@@ -351,9 +351,6 @@ class FakeEngine:
         self.node.next_sequence += len(operations)
         self.waiting.extend((client, operation, True) for operation in operations)
 
-    def run_turn_if_due(self) -> None:
-        """Do nothing: tests run the turns."""
-
     def submit_waiting(self, client: Client, operation: Operation) -> None:
         self.submit(client, [operation])
 

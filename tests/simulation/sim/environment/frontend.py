@@ -80,7 +80,6 @@ class Frontend(Clients):
             node=node,
             observer=Observer(),
             read_clock_ms=process.read_clock_ms,
-            run_turn_if_due=lambda: None,
             submit=node.submit,
             submit_waiting=node.submit_waiting,
             submit_query=node.submit_query,
