@@ -40,6 +40,8 @@
 #include <openssl/ssl.h>
 #endif
 
+#include "resp.h"
+
 enum { BUCKETS = 4096, READ_MAX = 1 << 16, DEPTH_MAX = 1024, PORTS_MAX = 16 };
 // One lock cycle. `releasing` is 0 during the acquire, 1 during the release, and 2 during the final DEL (hash mode).
 typedef struct { uint64_t started, acquired; int releasing; char key[64], owner[40]; } cycle;
@@ -92,10 +94,6 @@ static ssize_t transmit(conn *c) { return write(c->fd, c->out, c->out_len); }
 static ssize_t receive(conn *c) { return read(c->fd, c->in + c->in_len, READ_MAX - c->in_len); }
 #endif
 
-static uint64_t now_ns(void) {
-  struct timespec t; clock_gettime(CLOCK_MONOTONIC, &t);
-  return t.tv_sec * 1000000000ull + t.tv_nsec;
-}
 // Returns the histogram bucket of a latency. Buckets are log-linear, 64 per power of two, with under 2% error.
 static int bucket(uint64_t ns) {
   uint64_t us16 = ns / 63; int octave = 0;
@@ -158,21 +156,6 @@ static void send_release(conn *c, cycle *y, const char *grant, int grant_len) {
   if (script) command(c, 5, (const char *[]){"EVALSHA", sha, "1", y->key, y->owner});
   else if (!strcmp(mode, "redis")) command(c, 2, (const char *[]){"DEL", y->key});
   else command(c, 3, (const char *[]){"LOCK.RELEASE", y->key, y->owner});
-}
-// Returns the length of the reply at p, or 0 if the reply is incomplete.
-static int reply_len(const char *p, const char *end) {
-  const char *eol = memchr(p, '\r', end - p);
-  if (!eol || eol + 2 > end) return 0;
-  long n = atol(p + 1); int used = eol + 2 - p;
-  if (*p == '$' || *p == '=') { if (n < 0) return used; return p + used + n + 2 <= end ? used + n + 2 : 0; }
-  if (*p == '*' || *p == '%' || *p == '~' || *p == '>') {
-    for (long i = 0, of = *p == '%' ? 2 * n : n; i < of; i++) {
-      int k = p + used < end ? reply_len(p + used, end) : 0;
-      if (!k) return 0;
-      used += k;
-    }
-  }
-  return used;
 }
 static void on_reply(conn *c, const char *p, int n) {
   cycle y = c->ring[c->head]; c->head = (c->head + 1) % depth; c->count--;

@@ -5,8 +5,9 @@ from __future__ import annotations
 import itertools
 import json
 import os
-import subprocess
+import shlex
 from collections.abc import Sequence
+from pathlib import Path
 from typing import Any
 
 from redis.lock import Lock
@@ -14,7 +15,7 @@ from redis.lock import Lock
 from bench.output.report import Point
 from bench.systems.peer import ExternalServer
 from bench.systems.security import KEY_PREFIX, Security
-from bench.systems.servers import ROOT, BenchError, Server, find_program
+from bench.systems.servers import ROOT, BenchError, Server, find_program, output_of
 from resplock.state.redis import native_hashes
 
 SHARED_NAMES = 8
@@ -30,6 +31,17 @@ REDISSON = ("hash", "-T", native_hashes.ACQUIRE_SCRIPT, "-S", native_hashes.RELE
 hash, a script that decrements it and publishes a message, and DEL."""
 
 
+def build_generator(source: Path, binary: Path, *flags: str) -> None:
+    """Compile a C load generator, unless its binary is up to date. Raises BenchError."""
+    changed = max(each.stat().st_mtime for each in (source, Path(__file__).with_name("resp.h")))
+    if binary.exists() and binary.stat().st_mtime >= changed:
+        return
+    name, *words = shlex.split(os.environ.get("CC") or "gcc")  # such as `ccache gcc`
+    compiler = find_program(name, "run `make bench`, or scripts/fetch-gcc")
+    binary.parent.mkdir(exist_ok=True)
+    output_of([compiler, *words, "-O2", "-o", str(binary), str(source), *flags])
+
+
 class Lockbench:
     """The lockbench binary, which is compiled if it is missing or older than its source."""
 
@@ -38,21 +50,8 @@ class Lockbench:
         self._binary = ROOT / "bench" / ("lockbench-tls" if security else "lockbench")
         self._flags = security.client_flags() if security else []
         self._numbers = itertools.count(1)
-        source = ROOT / "bench" / "clients" / "lockbench.c"
-        if self._binary.exists() and self._binary.stat().st_mtime >= source.stat().st_mtime:
-            return
-        compiler = find_program(
-            os.environ.get("CC", "gcc"), "run `make bench`, or scripts/fetch-gcc"
-        )
         tls = ("-DWITH_TLS", "-lssl", "-lcrypto") if security else ()
-        done = subprocess.run(
-            [compiler, "-O2", "-o", str(self._binary), str(source), "-lm", *tls],
-            capture_output=True,
-            text=True,
-            check=False,
-        )
-        if done.returncode:
-            raise BenchError(f"{compiler} cannot build {source}:\n{done.stderr.strip()}")
+        build_generator(Path(__file__).with_suffix(".c"), self._binary, "-lm", *tls)
 
     def command(
         self,

@@ -1,0 +1,207 @@
+"""The command line of bench.width."""
+
+from __future__ import annotations
+
+import argparse
+import datetime
+import fnmatch
+import sys
+import time
+from contextlib import ExitStack
+from pathlib import Path
+
+import msgspec
+
+from bench import figures, publish, width
+from bench.figures import NODES
+from bench.systems.cluster import resplock_of
+from bench.systems.etcd import EtcdCluster
+from bench.systems.redisraft import RedisRaftCluster
+from bench.systems.servers import CHECKOUT, ROOT, BenchError, Build, Redis, benchmark, data_parent
+from bench.width import report
+from bench.width.loads import LOADS, PROGRAMS
+from bench.width.report import ETCD, OURS, REDIS, REDISRAFT, Results
+from bench.width.runner import Runner, System
+
+NAMES = [*LOADS, *PROGRAMS]
+SMOKE_LOADS = [
+    "official",
+    "limit",
+    "rejected",
+    "renew",
+    "lock-check",
+    "connect",
+    "multi",
+    "cli-run",
+]
+"""One load for each feature of the benchmark. They need no library other than redis-py."""
+DATA = ROOT / "docs" / "figures-width.json"
+PAGE = ROOT / "bench" / "RESULTS.md"
+
+
+def find_systems(options: argparse.Namespace) -> dict[str, System]:
+    """Return the systems by label, not yet started. The results are sorted by the ratio to the second."""
+    parent = data_parent()
+    systems: dict[str, System] = {OURS: resplock_of(parent, NODES)}
+    if options.redisraft_module and not options.resplock_only:
+        server = figures.required(options.redisraft_server, "--redisraft-server")
+        module = options.redisraft_module.absolute()
+        systems[REDISRAFT] = RedisRaftCluster(parent, NODES, server, module)
+    if options.etcd and not options.resplock_only:
+        systems[ETCD] = EtcdCluster(parent, NODES, options.etcd.absolute())
+    for directory in map(Path.resolve, options.checkout):
+        if not options.smoke and Build(directory).is_compiled() != CHECKOUT.is_compiled():
+            raise BenchError(
+                f"only one of {directory} and this checkout is compiled; run `make compile`"
+            )
+        label = directory.name if directory.name not in (*systems, REDIS) else str(directory)
+        systems[label] = resplock_of(parent, NODES, Build(directory))
+    if not options.resplock_only:
+        systems[REDIS] = Redis(parent)
+    return systems
+
+
+def measure(options: argparse.Namespace) -> Results:
+    """Measure the selected loads, and save the results after each."""
+    systems, start = find_systems(options), time.monotonic()
+    results = Results(
+        date=datetime.datetime.now(datetime.UTC).date().isoformat(),
+        machine=figures.describe_machine(),
+        rounds=options.rounds,
+        seconds=options.seconds,
+        versions={label: system.version() for label, system in systems.items()},
+    )
+    reason = unpublishable_reason(options)
+    if options.publish and reason:
+        raise BenchError(f"the results cannot be published: {reason}")
+    with ExitStack() as stack:
+        for system in systems.values():
+            stack.enter_context(system)
+        runner = Runner(systems, results, options.etcdctl and options.etcdctl.absolute())
+        for name in options.loads:
+            if name in LOADS:
+                runner.measure_load(name, LOADS[name])
+            else:
+                runner.measure_program(name, PROGRAMS[name])
+            save(results, options.json)
+            print(f"{time.monotonic() - start:.0f} s: measured {name}", file=sys.stderr)
+    results.unpublishable = reason
+    save(results, options.json)
+    return results
+
+
+def unpublishable_reason(options: argparse.Namespace) -> str:
+    """Return why the results of these options do not belong in the docs, or an empty string."""
+    if options.smoke or options.loads != NAMES:
+        return "it does not have every load"
+    if options.resplock_only or not options.redisraft_module:
+        return "RedisRaft is missing"
+    return "" if CHECKOUT.is_compiled() else "it is not of the compiled build"
+
+
+def save(results: Results, path: Path) -> None:
+    path.write_bytes(msgspec.json.encode(results) + b"\n")
+
+
+def load(path: Path) -> Results:
+    """Read the results of an earlier run. Raises BenchError or OSError."""
+    try:
+        return msgspec.json.decode(path.read_bytes(), type=Results)
+    except msgspec.DecodeError as error:
+        raise BenchError(f"{path} does not contain results of bench.width: {error}") from error
+
+
+def publish_results(results: Results) -> None:
+    """Store the results in the docs, and update their tables. Raises BenchError."""
+    if results.unpublishable:
+        raise BenchError(f"the results cannot be published: {results.unpublishable}")
+    text = f"{publish.link_to(DATA)} has every run.\n\n{report.sections(results)}"
+    PAGE.write_text(publish.with_sections(PAGE, {"width": text}))
+    save(results, DATA)
+
+
+def parse_loads(text: str) -> list[str]:
+    """Return the loads that match a list of glob patterns. Raises argparse.ArgumentTypeError."""
+    names = []
+    for pattern in text.split(","):
+        if not (found := fnmatch.filter(NAMES, pattern)):
+            raise argparse.ArgumentTypeError(f"no load matches {pattern!r}: {', '.join(NAMES)}")
+        names += found
+    return list(dict.fromkeys(names))
+
+
+def parse_options() -> argparse.Namespace:
+    parser = argparse.ArgumentParser(prog="python -m bench.width", description=width.__doc__)
+    parser.formatter_class = argparse.RawDescriptionHelpFormatter
+    parser.epilog = "loads:\n" + "\n".join(
+        f"  {name:29}{each.description.replace('`', '')}"  # type: ignore[attr-defined]
+        for name, each in {**LOADS, **PROGRAMS}.items()
+    )
+    add = parser.add_argument
+    figures.add_peer_options(parser)
+    add(
+        "--etcdctl",
+        type=figures.existing_file,
+        metavar="FILE",
+        help="etcd's command line, with --etcd",
+    )
+    add(
+        "--loads",
+        type=parse_loads,
+        metavar="LIST",
+        help="names or glob patterns, such as plain,redisson-*",
+    )
+    add("--rounds", type=int, help="runs per load and system (default: 15)")
+    add("--seconds", type=float, help="duration of each run (default: 0.3)")
+    add(
+        "--checkout",
+        action="append",
+        default=[],
+        type=Path,
+        metavar="DIR",
+        help="also measure the checkout in DIR; may be repeated",
+    )
+    add("--resplock-only", action="store_true", help="leave out Redis, RedisRaft and etcd")
+    add(
+        "--smoke",
+        action="store_true",
+        help="only test the benchmark, with one short round of a few loads",
+    )
+    add(
+        "--json",
+        type=Path,
+        metavar="FILE",
+        help="write every run to FILE (default: build/bench/width.json)",
+    )
+    add("--load", type=Path, metavar="FILE", help="use the runs in FILE instead of measuring")
+    add("--publish", action="store_true", help="update bench/RESULTS.md with the results")
+    if parser.parse_args().smoke:
+        parser.set_defaults(loads=SMOKE_LOADS, rounds=1, seconds=0.05)
+    else:
+        parser.set_defaults(loads=NAMES, rounds=15, seconds=0.3)
+    options = parser.parse_args()
+    if options.rounds < 1 or options.seconds <= 0:
+        parser.error("--rounds and --seconds must be positive")
+    if bool(options.etcd) != bool(options.etcdctl):
+        parser.error("--etcd and --etcdctl require each other")
+    for directory in options.checkout:
+        if not (directory / "resplock" / "server").is_dir():
+            parser.error(f"--checkout must be a checkout of resplock, but is {directory}")
+    options.json = options.json or data_parent() / "width.json"
+    if not options.json.parent.is_dir():
+        parser.error(f"--json: {options.json.parent} is not a directory")
+    return options
+
+
+@benchmark
+def main() -> int:
+    options = parse_options()
+    results = load(options.load) if options.load else measure(options)
+    print(report.sections(results))
+    if options.publish:
+        publish_results(results)
+    return int(any(OURS in row.failures for row in results.rows.values()))
+
+
+if __name__ == "__main__":
+    sys.exit(main())

@@ -1,0 +1,113 @@
+"""Run one load on all systems, in turns."""
+
+from __future__ import annotations
+
+import os
+import subprocess
+import sys
+import time
+from collections.abc import Callable
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+from bench.clients.client import Client
+from bench.systems.cluster import RaftCluster
+from bench.systems.security import KEY_PREFIX, RULES, USER
+from bench.systems.servers import BenchError, Resplock, Server
+from bench.width.loads import Load, Program
+from bench.width.replay import Plan, Replay
+from bench.width.report import ETCD, REDIS, REDISRAFT, Results, Row, Run
+
+System = Server | RaftCluster[Any]
+
+
+class Runner:
+    """Measures loads on running systems, and adds their rows to `results`."""
+
+    def __init__(self, systems: dict[str, System], results: Results, etcdctl: Path | None) -> None:
+        self._systems, self._results, self._etcdctl = systems, results, etcdctl
+        self._replay = Replay()
+        for label in systems.keys() - {ETCD}:
+            with Client(systems[label].processes()[0].connect()) as client:
+                # The last pattern is for the keys in which Redisson keeps each reader's timeout.
+                client.call("ACL", "SETUSER", USER, *RULES, f"~{{{KEY_PREFIX}*")
+
+    def measure_load(self, name: str, load: Load) -> None:
+        row = self._results.rows[name] = Row(load.description, is_program=False)
+        labels = [each for each in self._systems if each != ETCD]
+        turns: dict[str, Callable[[], Run]] = {}
+        for label in labels:
+            try:
+                plan = (load.theirs or load.ours if label in (REDIS, REDISRAFT) else load.ours)()
+                self._prepare(self._systems[label], plan)
+                turns[label] = partial(self._run_load, self._systems[label], plan)
+            except (BenchError, OSError) as error:
+                row.failures[label] = " ".join(str(error).split())
+        self._take_turns(row, turns)
+        for label in labels:
+            with Client(self._systems[label].processes()[0].connect()) as client:
+                client.call("FLUSHALL")
+
+    def measure_program(self, name: str, program: Program) -> None:
+        row = self._results.rows[name] = Row(program.description, is_program=True)
+        labels = [each for each in self._systems if each not in (REDIS, REDISRAFT)]
+        self._take_turns(row, {each: partial(self._run_program, each, program) for each in labels})
+
+    def _take_turns(self, row: Row, turns: dict[str, Callable[[], Run]]) -> None:
+        """Run a warm-up round and the measured rounds. A system drops out at its first failure."""
+        row.runs = {label: [] for label in turns}
+        for number in range(self._results.rounds + 1):
+            # Alternating the order cancels drift, and work that a system defers until after its turn.
+            for label in list(row.runs)[:: -1 if number % 2 else 1]:
+                try:
+                    run = turns[label]()
+                except BenchError as error:
+                    row.failures[label] = " ".join(str(error).split())
+                    del row.runs[label]
+                else:
+                    row.runs[label] += [run] if number else []
+
+    def _prepare(self, system: System, plan: Plan) -> None:
+        leader = system.processes()[0]
+        with Client(leader.connect()) as client:
+            for script in plan.scripts:
+                client.call("SCRIPT", "LOAD", script)
+        if plan.fill:
+            self._replay.run(leader, Plan(plan.fill), cycles=plan.fill_count)
+        if plan.library:
+            self._results.libraries.add(plan.library)
+
+    def _run_load(self, system: System, plan: Plan) -> Run:
+        nodes = system.processes()
+        before = [node.cpu_s() for node in nodes]
+        cycles, seconds = self._replay.run(nodes[0], plan, self._results.seconds, cycles=1)
+        cpu_s = [round(node.cpu_s() - start, 3) for node, start in zip(nodes, before, strict=True)]
+        return Run(cycles, seconds, cpu_s)
+
+    def _run_program(self, label: str, program: Program) -> Run:
+        leader = self._systems[label].processes()[0]
+        # Without a bytecode cache, most of the time would be spent on compiling.
+        ignored = ("RESPLOCK_", "ETCDCTL_", "PYTHONDONTWRITEBYTECODE")
+        variables = {
+            name: value for name, value in os.environ.items() if not name.startswith(ignored)
+        }
+        if isinstance(leader, Resplock):
+            variables["RESPLOCK_URL"] = f"redis://{leader.host}:{leader.port}"
+            command = [sys.executable, "-m", leader.build.module, *program.resplock.split()]
+        else:
+            variables["ETCDCTL_ENDPOINTS"] = f"{leader.host}:{leader.port}"
+            command = [str(self._etcdctl), *program.etcdctl.split()]
+        start = time.monotonic()
+        done = subprocess.run(
+            command,
+            cwd=leader.working_directory,
+            env=variables,
+            stdin=subprocess.DEVNULL,
+            capture_output=True,
+            text=True,
+            check=False,
+        )
+        if done.returncode:
+            raise BenchError(f"exit status {done.returncode}: {done.stderr or done.stdout}")
+        return Run(1, round(time.monotonic() - start, 6), [])
