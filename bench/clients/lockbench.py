@@ -39,7 +39,9 @@ def build_generator(source: Path, binary: Path, *flags: str) -> None:
     name, *words = shlex.split(os.environ.get("CC") or "gcc")  # such as `ccache gcc`
     compiler = find_program(name, "run `make bench`, or scripts/fetch-gcc")
     binary.parent.mkdir(exist_ok=True)
-    output_of([compiler, *words, "-O2", "-o", str(binary), str(source), *flags])
+    unfinished = binary.with_suffix(f".{os.getpid()}")  # parallel tests may already run the binary
+    output_of([compiler, *words, "-O2", "-o", str(unfinished), str(source), *flags])
+    unfinished.replace(binary)
 
 
 class Lockbench:

@@ -23,7 +23,7 @@ from bench.width.loads import LOADS, PROGRAMS
 from bench.width.report import ETCD, OURS, REDIS, REDISRAFT, Results
 from bench.width.runner import Runner, System
 
-NAMES = [*LOADS, *PROGRAMS]
+NAMES = [*PROGRAMS, *LOADS]
 SMOKE_LOADS = [
     "official",
     "limit",
@@ -133,9 +133,10 @@ def parse_loads(text: str) -> list[str]:
 def parse_options() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="python -m bench.width", description=width.__doc__)
     parser.formatter_class = argparse.RawDescriptionHelpFormatter
+    described = {name: each.description for name, each in PROGRAMS.items()}
+    described |= {name: each.description for name, each in LOADS.items()}
     parser.epilog = "loads:\n" + "\n".join(
-        f"  {name:29}{each.description.replace('`', '')}"  # type: ignore[attr-defined]
-        for name, each in {**LOADS, **PROGRAMS}.items()
+        f"  {name:29}{text.replace('`', '')}" for name, text in described.items()
     )
     add = parser.add_argument
     figures.add_peer_options(parser)
@@ -152,7 +153,7 @@ def parse_options() -> argparse.Namespace:
         help="names or glob patterns, such as plain,redisson-*",
     )
     add("--rounds", type=int, help="runs per load and system (default: 15)")
-    add("--seconds", type=float, help="duration of each run (default: 0.3)")
+    add("--seconds", type=float, help="duration of each run (default: 0.25)")
     add(
         "--checkout",
         action="append",
@@ -178,7 +179,7 @@ def parse_options() -> argparse.Namespace:
     if parser.parse_args().smoke:
         parser.set_defaults(loads=SMOKE_LOADS, rounds=1, seconds=0.05)
     else:
-        parser.set_defaults(loads=NAMES, rounds=15, seconds=0.3)
+        parser.set_defaults(loads=NAMES, rounds=15, seconds=0.25)
     options = parser.parse_args()
     if options.rounds < 1 or options.seconds <= 0:
         parser.error("--rounds and --seconds must be positive")

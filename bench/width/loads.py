@@ -96,16 +96,6 @@ def with_holders(plan: Plan, holders: int) -> Plan:
     return plan._replace(fill=plan.cycle[:1], fill_count=holders)
 
 
-def restricted(planner: Planner) -> Planner:
-    """Run a load as a user who is limited to a key prefix."""
-
-    def plan() -> Plan:
-        original = planner()
-        return original._replace(setup=[LOGIN, *original.setup])
-
-    return plan
-
-
 # --- commands without a library -------------------------------------------------------------------
 
 
@@ -190,7 +180,19 @@ def large_values() -> Plan:
     return Plan([steps[0], step(f"GET {FRESH}", f"${len(value)} "), steps[1]])
 
 
-LOADS = {
+def restricted(name: str) -> Load:
+    """Return a variant of a load, for a user who is limited to a key prefix."""
+
+    def logged_in(planner: Planner) -> Plan:
+        plan = planner()
+        return plan._replace(setup=[LOGIN, *plan.setup])
+
+    _, ours, theirs = LOADS[name]
+    description = f"`{name}` as a restricted user"
+    return Load(description, partial(logged_in, ours), partial(logged_in, theirs or ours))
+
+
+LOADS: dict[str, Load] = {
     "plain": Load(
         "`LOCK.ACQUIRE` and `LOCK.RELEASE`, against `SET NX` and `DEL`", lock_cycle, set_cycle
     ),
@@ -252,6 +254,14 @@ LOADS = {
         "Connect, `AUTH`, redis-py's cycle, and close", partial(per_connection, redis_py)
     ),
     "multi": Load("Two transactions: `SETNX` and `PEXPIRE`, then `GET` and `DEL`", transactions),
+}
+"""The loads by name, in the order in which they run."""
+LOADS |= {
+    f"restricted-{name}": restricted(name)
+    for name in ("official", "redisson-fair", "redisson-readers", "bsm-redislock")
+}
+# These are last, because the systems compact their data for a while afterward.
+LOADS |= {
     "scan": Load(f"`SCAN` of {SCANNED_LOCKS:,} locks with `COUNT 1000`, on one connection", scan),
     "long-keys": Load(
         "`plain` with 1 KiB keys", partial(lock_cycle, LONGEST), partial(set_cycle, LONGEST)
@@ -263,12 +273,6 @@ LOADS = {
     ),
     "large-values": Load("`SET`, `GET` and `DEL` of 200 KB", large_values),
 }
-"""The loads by name."""
-for _name in ("official", "redisson-fair", "redisson-readers", "bsm-redislock"):
-    _, _ours, _theirs = LOADS[_name]
-    LOADS[f"restricted-{_name}"] = Load(
-        f"`{_name}` as a restricted user", restricted(_ours), _theirs and restricted(_theirs)
-    )
 
 
 class Program(NamedTuple):
@@ -282,8 +286,8 @@ class Program(NamedTuple):
 PROGRAMS = {
     "cli-run": Program(
         "`resplock run`, against `etcdctl lock`",
-        f"run --lock {SHARED} -- true",
-        f"lock {SHARED} true",
+        "run --lock job -- true",
+        "lock job true",
     ),
     "cli-status": Program(
         "`resplock status`, against `etcdctl endpoint status`",

@@ -28,26 +28,21 @@ class Runner:
     def __init__(self, systems: dict[str, System], results: Results, etcdctl: Path | None) -> None:
         self._systems, self._results, self._etcdctl = systems, results, etcdctl
         self._replay = Replay()
-        for label in systems.keys() - {ETCD}:
-            with Client(systems[label].processes()[0].connect()) as client:
-                # The last pattern is for the keys in which Redisson keeps each reader's timeout.
-                client.call("ACL", "SETUSER", USER, *RULES, f"~{{{KEY_PREFIX}*")
 
     def measure_load(self, name: str, load: Load) -> None:
         row = self._results.rows[name] = Row(load.description, is_program=False)
-        labels = [each for each in self._systems if each != ETCD]
         turns: dict[str, Callable[[], Run]] = {}
-        for label in labels:
+        for label, system in self._systems.items():
+            if label == ETCD:
+                continue
+            planner = load.theirs if load.theirs and label in (REDIS, REDISRAFT) else load.ours
             try:
-                plan = (load.theirs or load.ours if label in (REDIS, REDISRAFT) else load.ours)()
-                self._prepare(self._systems[label], plan)
-                turns[label] = partial(self._run_load, self._systems[label], plan)
+                plan = planner()
+                self._prepare(system, plan)
+                turns[label] = partial(self._run_load, system, plan)
             except (BenchError, OSError) as error:
                 row.failures[label] = " ".join(str(error).split())
         self._take_turns(row, turns)
-        for label in labels:
-            with Client(self._systems[label].processes()[0].connect()) as client:
-                client.call("FLUSHALL")
 
     def measure_program(self, name: str, program: Program) -> None:
         row = self._results.rows[name] = Row(program.description, is_program=True)
@@ -69,8 +64,12 @@ class Runner:
                     row.runs[label] += [run] if number else []
 
     def _prepare(self, system: System, plan: Plan) -> None:
+        """Replace the system's data with what the plan needs."""
         leader = system.processes()[0]
         with Client(leader.connect()) as client:
+            client.call("FLUSHALL")
+            # The last pattern is for the keys in which Redisson keeps each reader's timeout.
+            client.call("ACL", "SETUSER", USER, *RULES, f"~{{{KEY_PREFIX}*")
             for script in plan.scripts:
                 client.call("SCRIPT", "LOAD", script)
         if plan.fill:
@@ -78,10 +77,17 @@ class Runner:
         if plan.library:
             self._results.libraries.add(plan.library)
 
-    def _run_load(self, system: System, plan: Plan) -> Run:
+    def _run_load(self, system: System, plan: Plan, may_repeat: bool = True) -> Run:
         nodes = system.processes()
         before = [node.cpu_s() for node in nodes]
-        cycles, seconds = self._replay.run(nodes[0], plan, self._results.seconds, cycles=1)
+        try:
+            cycles, seconds = self._replay.run(nodes[0], plan, self._results.seconds, cycles=1)
+        except BenchError:
+            # Only an election excuses a failure. Otherwise, a second attempt could hide an occasional BUSY.
+            if not may_repeat or system.processes()[0] is nodes[0]:
+                raise
+            self._prepare(system, plan)
+            return self._run_load(system, plan, may_repeat=False)
         cpu_s = [round(node.cpu_s() - start, 3) for node, start in zip(nodes, before, strict=True)]
         return Run(cycles, seconds, cpu_s)
 

@@ -17,6 +17,7 @@ Modules:
     parsing.py         parses test reports
     results.py         stores the results in docs/compatibility.json, so that suites can run separately
     page.py            generates docs/compatibility.md from the results and page.txt
+    cycles.py          runs a library's lock cycle, for `make bench-width` to record
     production/        lock libraries on the production setup under faults: `make compat-production`
     programs/          our test programs, and shims that point a suite at the server
 

@@ -3,7 +3,7 @@
 usage: python -m tests.clients.compat.cycles LIBRARY KIND PORT KEY...
 
 It installs the library, prints its version, and acquires and releases a lock of that KIND under each KEY.
-The programs in programs/cycles take the same arguments from KIND on. Every lock has a TTL of one hour, so
+The programs in programs/cycles take the same arguments from KIND on. They ask for a TTL of one hour, so
 that the benchmark's standing holders outlast a load.
 """
 
