@@ -51,7 +51,7 @@ ELSEWHERE = {
     r"\n# (conftest|test_app)\.py\n": "tests/clients/python/applications/test_frameworks.py runs these",
     r"^// \S+\.mts\n|sdk/typescript": "tests/clients/sdk/test_typescript.py runs these",
     r"^package (main|app)\n": "tests/clients/sdk/test_go.py compiles and runs these",
-    r"^Config config |^LockProvider ": "Java libraries of tests/clients/compat",
+    r"^Config config ": "Java libraries of tests/clients/compat",
     r"^import (static )?(resplock|org|java)\.\S+;|^// [A-Z].*\.\n[A-Z]": "tests/clients/sdk runs these",
     r"^mvn |^<dependency>": "tests/clients/sdk/test_java_package.py builds a project with these",
     r"^RESPLOCK_(USER=ops|TLS=1|CACERT=\S+)$|^install -D |-keyout |fixed-ca": "the drills do this",
