@@ -44,6 +44,9 @@ class Scheduler(Protocol):
         Raises RuntimeError if no thread can be started.
         """
 
+    def start_renewal(self, steps: Steps[Any], then: Callable[[], None]) -> Cancellable:
+        """Like `start`, for a renewal. Thousands may be in progress, so they need no thread each."""
+
     def run_callbacks(self, callbacks: Sequence[Callable[[Any], object]], argument: Any) -> None:
         """Call the application's callbacks with `argument`, without blocking the caller."""
 

@@ -23,6 +23,7 @@ I/O:
 
     driver.py          the interface of the two drivers
     sync_driver.py     sockets, for threads and greenlets
+    sync_tasks.py      running all renewals in one thread
     async_driver.py    transports, for asyncio
     threads.py         the timer and worker threads
     dialing.py         opening a connection with redis-py

@@ -156,6 +156,8 @@ class AsyncRuntime(RuntimeBase):
 
         return SimpleNamespace(cancel=partial(driver.cancel, driver.start_task(work())))
 
+    start_renewal = start
+
     def hold_registry(self, *, thread_local: bool) -> HoldRegistry[AsyncLost]:
         """Return a registry keyed by task. Tasks always see each other's holds."""
         return HoldRegistry(_current_task, is_shared=True)

@@ -22,8 +22,10 @@ class Call:
     pipeline: Pipeline
     """The connection of the latest copy."""
 
-    def __init__(self, signal: Signal) -> None:
+    def __init__(self, signal: Signal, *, may_read: bool = True) -> None:
         self.signal = signal
+        self.may_read = may_read
+        """Whether the caller may block to do the I/O of its next copy."""
         self.replies: deque[tuple[Request, Any]] = deque()
 
     def on_reply(self, request: Request, reply: Any) -> None:

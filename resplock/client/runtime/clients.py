@@ -115,10 +115,17 @@ class RuntimeBase:
     async def sleep(self, seconds: float) -> None:
         raise NotImplementedError
 
-    async def drive(self, steps: Steps[Value], error: BaseException | None = None) -> Value:
+    async def drive(
+        self,
+        steps: Steps[Value],
+        error: BaseException | None = None,
+        perform: Callable[[Effect], Awaitable[Any]] | None = None,
+    ) -> Value:
         """Run a rule from its start, or resume it by throwing `error` into it.
 
         A cancellation leaves the rule suspended, and the caller must resume it.
+
+        perform: replaces the default execution of effects.
         """
         process = process_key()
         outcome = None
@@ -129,7 +136,7 @@ class RuntimeBase:
                 effect = steps.send(outcome) if error is None else steps.throw(error)
                 outcome = error = None
                 try:
-                    outcome = await self._perform(effect)
+                    outcome = await (perform or self._perform)(effect)
                 except asyncio.CancelledError:
                     raise
                 except BaseException as raised:  # noqa: BLE001 - the rule handles or re-raises it

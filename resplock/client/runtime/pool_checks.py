@@ -47,6 +47,7 @@ from resplock.client.runtime.connections import Connections
 from resplock.client.runtime.driver import Driver
 from resplock.client.runtime.hooks import overrides, weak_method
 from resplock.client.runtime.nodes import Endpoint, Node, next_endpoint
+from resplock.client.runtime.pipeline import Signal
 from resplock.client.runtime.session import Session
 
 _CHECKED_COMMANDS = frozenset({"LOCK.ACQUIRE", "LOCK.MACQUIRE", "LOCK.GET"})
@@ -136,9 +137,10 @@ class CheckedSession(Session):
         if self.driver.process == process_key() and not self.driver.is_closed:
             self._checkouts.close()
 
-    async def send(self, command: Send) -> Any:
+    async def send(self, command: Send, task: Signal | None = None) -> Any:
         if command.args[0] not in _CHECKED_COMMANDS or command.is_poll:
-            return await super().send(command)
+            return await super().send(command, task)
+        assert task is None, "a check can block"
         self._skip_if_contended(command)
         is_verified = await self._check(command)
         reply = await super().send(command)

@@ -36,7 +36,7 @@ from resplock.client.runtime.calls import Call
 from resplock.client.runtime.connections import Channel, Connections, copy_of
 from resplock.client.runtime.driver import Driver
 from resplock.client.runtime.leader import LeaderSearch
-from resplock.client.runtime.pipeline import Pipeline, Request
+from resplock.client.runtime.pipeline import Pipeline, Request, Signal
 from resplock.client.runtime.resp import decode_strings
 
 Value = TypeVar("Value")
@@ -76,10 +76,10 @@ class Session:
                 releases.close()
             self.connections.close_when_unused()
 
-    async def send(self, command: Send) -> Any:
-        """Execute a `Send`."""
+    async def send(self, command: Send, task: Signal | None = None) -> Any:
+        """Execute a `Send`. A caller that shares its thread passes itself as `task`, and is never blocked."""
         self._skip_if_contended(command)
-        call = self._call_of(command.attempts)
+        call = self._call_of(command.attempts, task)
         # The server overlaps a connection's writes only if no read is between them. On a slow disk, each
         # poll would therefore delay all later renewals by one commit.
         if command.is_poll and self.connections.waits.current() is not None:
@@ -111,9 +111,9 @@ class Session:
                 if self._waiter_counts[name] <= 0:
                     del self._waiter_counts[name]
 
-    def _call_of(self, attempts: Attempts | None) -> Call:
+    def _call_of(self, attempts: Attempts | None, task: Signal | None = None) -> Call:
         attempts = attempts or Attempts()
-        call: Call = attempts.state or Call(self.driver.signal())
+        call: Call = attempts.state or Call(task or self.driver.signal(), may_read=task is None)
         attempts.state = call
         return call
 
@@ -153,9 +153,9 @@ class Session:
         request = Request(data, now, call.on_reply, 1 + len(command.more))
         timeout_s = command.reply_timeout_s(pipeline.connection.socket_timeout)
         timeout_s = max(timeout_s, 2 * pipeline.round_trip_s)
+        may_read = call.may_read and not channel.has_pushes
         # A caller that reads the socket itself would miss the reply to an earlier copy.
-        may_read = not channel.has_pushes and not hasattr(call, "pipeline")
-        call.pipeline = pipeline
+        call.pipeline, call.may_read = pipeline, False
         if wait is not None:
             request.wait, request.repeat_at = wait, now + timeout_s
         elif pipeline.node.endpoint.members is not None and channel is self.connections.commands:

@@ -1,4 +1,4 @@
-"""The driver for threads and greenlets. Its coroutines block, and never suspend.
+"""The driver for threads and greenlets. Its coroutines block instead of suspending, except in `sync_tasks`.
 
 One thread at a time owns a socket. A caller that finds the connection idle writes and reads by itself, which
 saves two thread switches. In every other case, the connection's I/O thread does, which exists only while it
@@ -35,6 +35,7 @@ from resplock.client.protocol.retries import is_interrupt
 from resplock.client.runtime.hooks import has_custom_io
 from resplock.client.runtime.pipeline import Pipeline, Request, Work
 from resplock.client.runtime.session import Session
+from resplock.client.runtime.sync_tasks import Tasks
 from resplock.client.runtime.threads import Threads, current_threads, raise_if_exiting
 
 Result = TypeVar("Result")
@@ -106,6 +107,7 @@ class SyncDriver:
         self._new_lock, self._start_native = threading.Lock, _thread.start_new_thread
         module = _select_module()
         self._select, self._new_poll = module.select, getattr(module, "poll", None)
+        self.tasks = Tasks(threads.workers, self.signal(), self._new_lock())
 
     def signal(self) -> SyncSignal:
         return SyncSignal(self._new_lock(), self.process)

@@ -1,8 +1,8 @@
 """The sync runtime: runs rules (see `effects`) in threads, over redis.Redis, Sentinel and RedisCluster.
 
 All threads are daemons: one timer thread per process, a pool of workers (see `threads`), one I/O thread per
-busy connection (see `sync_driver`), and one thread per callback. A lock that is released within 500 ms needs
-no worker.
+busy connection (see `sync_driver`), and one thread per callback. All renewals share one worker (see
+`sync_tasks`). A lock that is released within 500 ms needs no worker.
 
 As with asyncio, timers and background work inherit the context variables of the call that started them.
 """
@@ -23,7 +23,11 @@ from resplock.client.ownership import HoldRegistry
 from resplock.client.process import ForkedError
 from resplock.client.protocol.background import start_when_possible
 from resplock.client.protocol.effects import (
+    Effect,
+    LockMutex,
     Mutex,
+    Send,
+    Sleep,
     Steps,
 )
 from resplock.client.protocol.hold import LostBase
@@ -31,9 +35,12 @@ from resplock.client.protocol.options import Duration, to_seconds_or_none
 from resplock.client.runtime.clients import RuntimeBase
 from resplock.client.runtime.session import Session
 from resplock.client.runtime.sync_driver import SyncDriver, current_driver, run_blocking
+from resplock.client.runtime.sync_tasks import Task
 from resplock.client.runtime.threads import Timer, current_threads, start_daemon
 
 Result = TypeVar("Result")
+
+_MUTEX_POLL_S = 0.005
 
 
 class Lost(LostBase):
@@ -76,17 +83,23 @@ class SyncRuntime(RuntimeBase):
 
     def run(self, steps: Steps[Result]) -> Result:
         """Run a rule in this thread, and return its result."""
-        drive: Callable[..., Coroutine[Any, Any, Result]] = self.drive
         try:
-            return run_blocking(drive, steps)
-        except BaseException as error:
-            if getgeneratorstate(steps) == GEN_CLOSED:  # the rule itself raised the error
-                raise
-            return run_blocking(drive, steps, error)  # a signal arrived between two steps
+            return self._run(steps)
         finally:
             # uWSGI may fork as soon as this returns, and a thread that wants the GIL could hang the worker.
             if uwsgi.is_master():
                 current_driver().quiesce()
+
+    def _run(self, steps: Steps[Result], error: BaseException | None = None) -> Result:
+        drive: Callable[..., Coroutine[Any, Any, Result]] = self.drive
+        try:
+            return run_blocking(drive, steps, error)
+        except BaseException as interrupt:
+            if getgeneratorstate(steps) == GEN_CLOSED:  # the rule itself raised the error
+                raise
+            return self._run(steps, interrupt)  # it arrived between two steps, maybe of a cleanup
+        finally:
+            del error  # its traceback refers to this frame
 
     async def sleep(self, seconds: float) -> None:
         time.sleep(seconds)  # noqa: ASYNC251 - the coroutines of this runtime block
@@ -111,7 +124,39 @@ class SyncRuntime(RuntimeBase):
 
     def start(self, steps: Steps[Any], then: Callable[[], None]) -> BackgroundJob:
         """Run a rule in a worker thread, and then call `then`."""
-        return BackgroundJob(self.for_background(), steps, then)
+        job, runtime = BackgroundJob(then), self.for_background()
+
+        def work() -> None:
+            with suppress(ForkedError):  # a greenlet's copy in a forked child
+                runtime.run(steps)
+                job.finish()
+
+        current_threads().workers.start(partial(copy_context().run, work))
+        return job
+
+    def start_renewal(self, steps: Steps[Any], then: Callable[[], None]) -> BackgroundJob:
+        """Like `start`, but in the thread that all renewals share."""
+        job, runtime = BackgroundJob(then), self.for_background()
+
+        async def work(task: Task) -> None:
+            with suppress(ForkedError):  # this task's copy in a forked child
+                await runtime.drive(steps, perform=partial(runtime._perform_in, task))
+                job.finish()
+
+        current_driver().tasks.start(work)
+        return job
+
+    async def _perform_in(self, task: Task, effect: Effect) -> Any:
+        """Execute an effect of a renewal without blocking."""
+        if isinstance(effect, Send):
+            return await self.session().send(effect, task)
+        if isinstance(effect, Sleep):
+            return await task.sleep(effect.seconds)
+        assert isinstance(effect, LockMutex), effect
+        mutex: Any = effect.mutex
+        while not mutex.acquire(timeout=0):  # `extend` holds it until its reply arrives
+            await task.sleep(_MUTEX_POLL_S)
+        return None
 
     def hold_registry(self, *, thread_local: bool) -> HoldRegistry[Lost]:
         """Return a registry keyed by thread. Without `thread_local`, threads see each other's holds."""
@@ -135,18 +180,15 @@ def _current_thread() -> threading.Thread:
 
 
 class BackgroundJob:
-    """A rule that runs in a worker thread."""
+    """The handle of a rule that runs in the background."""
 
-    def __init__(self, runtime: SyncRuntime, steps: Steps[Any], then: Callable[[], None]) -> None:
+    def __init__(self, then: Callable[[], None]) -> None:
+        self._then = then
         self._is_cancelled = False
 
-        def work() -> None:
-            with suppress(ForkedError):  # a greenlet's copy in a forked child
-                runtime.run(steps)
-                if not self._is_cancelled:
-                    then()
-
-        current_threads().workers.start(partial(copy_context().run, work))
+    def finish(self) -> None:
+        if not self._is_cancelled:
+            self._then()
 
     def cancel(self) -> None:
         """Skip the call to `then`. The rule stops by itself when it sees that its hold has ended."""

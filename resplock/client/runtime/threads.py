@@ -148,7 +148,7 @@ def start_daemon(
 
 
 class WorkerPool:
-    """A pool of background threads. Idle threads are reused, so many renewals need few threads."""
+    """A pool of background threads. Idle threads are reused."""
 
     def __init__(self, idle_s: float = 10.0, owner: Threads | None = None) -> None:
         """Create an empty pool whose threads exit after `idle_s` seconds without work."""
@@ -176,7 +176,7 @@ class WorkerPool:
         inbox: queue.Queue[Callable[[], object]] = queue.Queue()
         while True:
             work()
-            del work  # drop the reference to the renewed hold
+            del work  # drop the reference to its hold
             if uwsgi.is_master():  # an idle thread must not wake up during a fork
                 return
             with self._mutex:

@@ -293,6 +293,9 @@ class FakeRuntime:
     def start(self, steps: Any, then: Callable[[], None]) -> FakeBackground:
         return FakeBackground(self, steps, then)
 
+    def start_renewal(self, steps: Any, then: Callable[[], None]) -> FakeBackground:
+        return self.start(steps, then)
+
     def push_connection(self) -> FakePushConnection:
         return self.pushes
 

@@ -14,9 +14,13 @@ import redis
 
 import resplock
 from resplock.client.lock_base import new_id
+from resplock.client.protocol.effects import Sleep, Steps
 from resplock.client.protocol.effects import clock as now
+from resplock.client.runtime import clients
+from resplock.client.runtime.sync_runtime import SyncRuntime
 from resplock.client.runtime.threads import TimerThread, WorkerPool, current_threads
 from tests.framework.process import ServerProcess
+from tests.framework.proxy import Proxy
 from tests.framework.waiting import DEADLINE_S, eventually
 
 
@@ -114,6 +118,27 @@ class TestTimers:
         assert current_threads().timers is in_a_thread(current_threads).timers
 
 
+def test_rule_gets_each_interrupt_that_arrives_between_two_steps(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """A rule that stayed suspended in its cleanup left a lock behind."""
+    interrupts = []
+
+    def rule() -> Steps[int]:
+        for _ in range(3):
+            try:
+                yield Sleep(0)
+            except KeyboardInterrupt as interrupt:
+                interrupts.append(interrupt)
+        return len(interrupts)
+
+    def interrupt(*_: object) -> None:
+        raise KeyboardInterrupt
+
+    monkeypatch.setattr(clients, "stop_if_forked", interrupt)  # it runs after each effect
+    assert SyncRuntime(redis.Redis()).run(rule()) == 3
+
+
 class TestWorkers:
     def test_idle_worker_is_reused(self) -> None:
         workers, done = WorkerPool(), []
@@ -186,6 +211,44 @@ class TestLocks:
         with resplock.Lock(client, "threads/renewed", ttl=3.0, queue=False) as lock:
             assert not lock.lost.wait(3.2)
             assert lock.owned()
+
+    def test_stalled_renewals_share_one_thread(self, server: ServerProcess, name: str) -> None:
+        """With a thread each, hundreds of renewals starved their machine during a failover."""
+        count, renewals = 50, bytearray()
+
+        def drop_renewals(data: bytes) -> bytes | None:
+            renewals.extend(data)
+            return b"" if b"LOCK.RENEW" in data else None
+
+        with Proxy([server.port]) as proxy, redis.Redis(port=proxy.port) as client:
+            locks = [resplock.Lock(client, f"{name}/{n}", ttl=9.0) for n in range(count)]
+            before = set(threading.enumerate())
+            assert all(each.acquire() for each in locks)
+            proxy.intercept = drop_renewals
+            eventually(lambda: renewals.count(b"LOCK.RENEW") >= count, "all renewals are pending")
+            started = [each.name for each in set(threading.enumerate()) - before]
+            proxy.intercept = None
+            proxy.disconnect()
+            for each in locks:
+                each.release()
+        assert started.count("resplock-background") <= 2  # the other listens for lost locks
+
+    def test_renewal_that_waits_for_extend_does_not_delay_others(
+        self, server: ServerProcess, client: Any, name: str
+    ) -> None:
+        with (
+            Proxy([server.port]) as proxy,
+            redis.Redis(port=proxy.port) as slow,
+            resplock.Lock(slow, f"{name}/extended", ttl=3.0, thread_local=False) as extended,
+            resplock.Lock(client, f"{name}/other", ttl=3.0) as other,
+        ):
+            mutex = extended._hold(extended._caller).mutex
+            with mutex:  # as during an `extend`
+                left_ms = client.pttl(other.name)
+                eventually(lambda: client.pttl(other.name) < left_ms - 500)
+                eventually(lambda: client.pttl(other.name) > 2_800, "the other lock is renewed")
+                assert not proxy.commands("LOCK.RENEW")
+            eventually(lambda: proxy.commands("LOCK.RENEW"), "the renewal continues")
 
     def test_released_lock_does_not_renew_next_hold_of_same_owner(self, client: Any) -> None:
         lock = resplock.Lock(client, "threads/released", ttl=3.0, queue=False)

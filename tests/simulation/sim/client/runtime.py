@@ -8,7 +8,7 @@ import logging
 import random
 import threading
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from functools import partial
 from types import SimpleNamespace
@@ -89,6 +89,9 @@ class SimAsyncRuntime(_FaultPoints, AsyncRuntime):
 class SimSyncRuntime(_FaultPoints, SyncRuntime):
     def run(self, steps: Steps[Any]) -> Any:
         return super().run(self._with_fault_points(steps, asyncio.current_task()))
+
+    def start_renewal(self, steps: Steps[Any], then: Callable[[], None]) -> Any:
+        return super().start_renewal(self._with_fault_points(steps, None), then)
 
 
 @contextmanager
