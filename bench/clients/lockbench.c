@@ -20,6 +20,7 @@
 // usage:  lockbench -p 7379 -c 64 -P 1 -d 4 -w 1 -m resplock [-h 127.0.0.1] [-k PREFIX] [-s] [-S SCRIPT] [-T SCRIPT]
 //         -s: all cycles contend for the same 8 locks. Rejected acquires count as refusals, not errors.
 //         -p can be repeated, to spread the connections over several nodes.
+//         -x PORT: that node may crash. Its connections are then dropped, and any that another node closes are reopened.
 //         -t CA_FILE: use TLS. -u USER -a PASSWORD: log in.
 #define _GNU_SOURCE
 #include <arpa/inet.h>
@@ -27,6 +28,7 @@
 #include <fcntl.h>
 #include <math.h>
 #include <netinet/tcp.h>
+#include <signal.h>
 #include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -46,7 +48,7 @@ enum { BUCKETS = 4096, READ_MAX = 1 << 16, DEPTH_MAX = 1024, PORTS_MAX = 16 };
 // One lock cycle. `releasing` is 0 during the acquire, 1 during the release, and 2 during the final DEL (hash mode).
 typedef struct { uint64_t started, acquired; int releasing; char key[64], owner[40]; } cycle;
 typedef struct {
-  int fd;
+  int fd, port;
   void *tls; // the SSL object, in a build with TLS
   cycle *ring; // the cycles in flight, in reply order
   int head, count;
@@ -56,7 +58,7 @@ typedef struct {
 
 static const char *host = "127.0.0.1", *mode = "resplock", *prefix = "bench", *script, *take_script, *ca_file, *user, *password;
 static char sha[41], take_sha[41];
-static int ports[PORTS_MAX] = {7379}, port_count, is_client, conns = 1, depth = 1, shared_names = 0;
+static int ports[PORTS_MAX] = {7379}, port_count, is_client, conns = 1, depth = 1, shared_names = 0, crashing_port, ep;
 static double seconds = 4, warmup = 1, rate;
 // For -r: a ring of the idle connections, and the time of the first arrival that has not been sent.
 static conn **idle; static int idle_head, idle_count, arrival_timer; static uint64_t next_arrival;
@@ -75,7 +77,7 @@ static void start_tls(conn *c) {
     SSL_CTX_set_mode(context, SSL_MODE_ENABLE_PARTIAL_WRITE | SSL_MODE_ACCEPT_MOVING_WRITE_BUFFER);
     SSL_CTX_set_read_ahead(context, 1); // one system call per record instead of two
   }
-  c->tls = SSL_new(context);
+  SSL_free(c->tls); c->tls = SSL_new(context);
   if (!SSL_set_fd(c->tls, c->fd) || SSL_connect(c->tls) != 1) fail("the TLS handshake failed");
 }
 static ssize_t transmit(conn *c) { return SSL_write(c->tls, c->out, c->out_len); }
@@ -181,7 +183,7 @@ static void on_reply(conn *c, const char *p, int n) {
 static void flush(conn *c) {
   while (c->out_len) {
     ssize_t n = transmit(c);
-    if (n < 0) { if (errno == EAGAIN) return; perror("write"); exit(1); }
+    if (n <= 0) { if (errno == EAGAIN || crashing_port) return; perror("write"); exit(1); } // with -x, the next read notices
     memmove(c->out, c->out + n, c->out_len -= n);
   }
 }
@@ -212,8 +214,8 @@ static const char *call(conn *c, int argc, const char **argv) {
 static void load_script(conn *c, const char *source, char *sha) {
   if (source) memcpy(sha, call(c, 3, (const char *[]){"SCRIPT", "LOAD", source}) + strlen("$40\r\n"), 40);
 }
-static void open_connection(conn *c, int port) {
-  struct sockaddr_in to = {.sin_family = AF_INET, .sin_port = htons(port)}; inet_pton(AF_INET, host, &to.sin_addr);
+static void open_connection(conn *c) {
+  struct sockaddr_in to = {.sin_family = AF_INET, .sin_port = htons(c->port)}; inet_pton(AF_INET, host, &to.sin_addr);
   c->fd = socket(AF_INET, SOCK_STREAM, 0);
   if (connect(c->fd, (void *)&to, sizeof to)) { perror("connect"); exit(1); }
   setsockopt(c->fd, IPPROTO_TCP, TCP_NODELAY, &(int){1}, sizeof(int));
@@ -221,31 +223,37 @@ static void open_connection(conn *c, int port) {
   if (user && password) call(c, 3, (const char *[]){"AUTH", user, password});
   if (is_client) call(c, 4, (const char *[]){"HELLO", "3", "SETNAME", "lockbench"});
 }
+static void start_cycles(conn *c) {
+  fcntl(c->fd, F_SETFL, O_NONBLOCK);
+  epoll_ctl(ep, EPOLL_CTL_ADD, c->fd, &(struct epoll_event){.events = EPOLLIN, .data.ptr = c});
+  if (rate) idle[idle_count++] = c;
+  else while (c->count < depth) send_acquire(c, &c->ring[c->count++]);
+  flush(c);
+}
+// For -x: handles the end of a connection. The other connections wait for the new handshake.
+static void reopen(conn *c) {
+  close(c->fd); c->head = c->count = c->in_len = c->out_len = 0;
+  if (c->port != crashing_port) { open_connection(c); start_cycles(c); }
+}
 int main(int argc, char **argv) {
-  for (int o; (o = getopt(argc, argv, "h:p:c:P:d:w:m:k:sS:T:t:u:a:r:")) != -1;) switch (o) {
+  for (int o; (o = getopt(argc, argv, "h:p:c:P:d:w:m:k:sS:T:t:u:a:r:x:")) != -1;) switch (o) {
     case 'h': host = optarg; break; case 'p': if (port_count == PORTS_MAX) fail("too many ports"); ports[port_count++] = atoi(optarg); break;
     case 't': ca_file = optarg; break; case 'u': user = optarg; break; case 'a': password = optarg; break;
     case 'c': conns = atoi(optarg); break; case 'P': depth = atoi(optarg); break;
     case 'd': seconds = atof(optarg); break; case 'w': warmup = atof(optarg); break; case 'r': rate = atof(optarg); break;
     case 'm': mode = optarg; break; case 'k': prefix = optarg; break; case 's': shared_names = 1; break; case 'S': script = optarg; break; case 'T': take_script = optarg; break;
+    case 'x': crashing_port = atoi(optarg); signal(SIGPIPE, SIG_IGN); break;
     default: return 2;
   }
   if (depth < 1 || depth > DEPTH_MAX || conns < 1) { fprintf(stderr, "lockbench: bad -c or -P\n"); return 2; }
-  if (rate < 0 || (rate && depth > 1)) fail("-r must be positive, and needs -P 1");
+  if (rate < 0 || (rate && (depth > 1 || crashing_port))) fail("-r must be positive, needs -P 1, and excludes -x");
   idle = calloc(conns, sizeof *idle);
-  int ep = epoll_create1(0); conn *all = calloc(conns, sizeof *all);
+  ep = epoll_create1(0); conn *all = calloc(conns, sizeof *all);
   is_client = !strcmp(mode, "client");
-  for (int i = 0; i < conns; i++) open_connection(&all[i], ports[port_count ? i % port_count : 0]);
+  for (int i = 0; i < conns; i++) { all[i].port = ports[port_count ? i % port_count : 0]; open_connection(&all[i]); }
   load_script(all, script, sha); load_script(all, take_script, take_sha);
   puts(""); fflush(stdout);
-  for (int i = 0; i < conns; i++) {
-    conn *c = &all[i];
-    fcntl(c->fd, F_SETFL, O_NONBLOCK); c->ring = calloc(depth, sizeof(cycle));
-    epoll_ctl(ep, EPOLL_CTL_ADD, c->fd, &(struct epoll_event){.events = EPOLLIN, .data.ptr = c});
-    if (rate) idle[idle_count++] = c;
-    else while (c->count < depth) send_acquire(c, &c->ring[c->count++]);
-    flush(c);
-  }
+  for (int i = 0; i < conns; i++) { all[i].ring = calloc(depth, sizeof(cycle)); start_cycles(&all[i]); }
   uint64_t t0 = now_ns(), from = 0, last = 0, until = t0 + (warmup + seconds) * 1e9;
   if (rate) {
     srand48(next_arrival = t0); arrival_timer = timerfd_create(CLOCK_MONOTONIC, 0);
@@ -263,7 +271,9 @@ int main(int argc, char **argv) {
     for (int i = 0; i < n; i++) {
       conn *c = ev[i].data.ptr;
       if (!c) continue; // the arrival timer
+      errno = 0;
       ssize_t got = receive(c);
+      if (got <= 0 && errno != EAGAIN && crashing_port) { reopen(c); continue; }
       if (got == 0) { fprintf(stderr, "lockbench: the server closed a connection: %s\n", last_error); return 1; }
       if (got < 0) { if (errno == EAGAIN) continue; perror("read"); return 1; }
       c->in_len += got; int used = 0, k;

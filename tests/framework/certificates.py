@@ -15,7 +15,7 @@ from typing import Any, NamedTuple
 
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
-from cryptography.hazmat.primitives.asymmetric import ec
+from cryptography.hazmat.primitives.asymmetric import ec, rsa
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from resplock.cli.certs import DevCertificates
@@ -71,6 +71,27 @@ class Certificates(DevCertificates):
         made = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         made.load_cert_chain(self.settings["tls_cert_file"], self.settings["tls_key_file"])
         return made
+
+    def use_rsa_key(self, bits: int) -> None:
+        """Reissue the server certificate for an RSA key, which makes each handshake more expensive."""
+        certificate_file, key_file = (
+            Path(self.settings[f"tls_{it}_file"]) for it in ("cert", "key")
+        )
+        old = x509.load_pem_x509_certificate(certificate_file.read_bytes())
+        key = rsa.generate_private_key(65537, bits)
+        validity = old.not_valid_before_utc, old.not_valid_after_utc
+        builder = x509.CertificateBuilder(
+            old.issuer,
+            old.subject,
+            key.public_key(),
+            old.serial_number,
+            *validity,
+            [*old.extensions],
+        )
+        ca_key = serialization.load_pem_private_key((self.directory / "ca.key").read_bytes(), None)
+        pem, form = serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8
+        certificate_file.write_bytes(builder.sign(ca_key, hashes.SHA256()).public_bytes(pem))
+        key_file.write_bytes(key.private_bytes(pem, form, serialization.NoEncryption()))
 
 
 def make(directory: Path, *hosts: str, days: int = 365) -> Certificates:

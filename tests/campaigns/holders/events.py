@@ -6,7 +6,7 @@ import math
 import re
 import threading
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing, contextmanager
 from functools import partial
@@ -24,7 +24,6 @@ from tests.campaigns.holders.verdict import NODES
 from tests.campaigns.overload import generators
 from tests.campaigns.overload.loads import Load
 from tests.framework.cluster import ClusterNode
-from tests.framework.waiting import eventually
 from tests.framework.wire import ErrorReply
 
 _LOAD_S = 2 * TTL_S
@@ -53,6 +52,8 @@ DEFAULT_TTL_S, SYNC_MS_MAX, LOCKS_MAX, CONNECTIONS_MAX = 30, 500, 10_000, 1_000
 
 _STORM_CLIENTS, _STORM_SYNC_S, _STORM_WRITES_PER_S = 990, 0.49, 1_000
 """The writes are for each follower."""
+_STORM_RSA_BITS = 4096
+"""With cheaper handshakes, a fast machine passes even if it completes them only between syncs."""
 _STORM_SLOW_S = 2
 """How long all disks have been slow at the crash."""
 
@@ -246,6 +247,10 @@ def _slow_syncs(delay_s: float, site: Site) -> str:
     return f"{site.application_locks:,} locks were held through syncs of {delay_s * 1000:.0f} ms"
 
 
+def _fewest_connections(nodes: Iterable[ClusterNode]) -> int:
+    return min(_info(node, "connected_clients") for node in nodes)
+
+
 def _limits_of_default_ttl(site: Site) -> str:
     nodes = site.start(has_slow_disks=True, ttl_s=DEFAULT_TTL_S)
     each = math.ceil(LOCKS_MAX / _APPLICATIONS)
@@ -256,33 +261,30 @@ def _limits_of_default_ttl(site: Site) -> str:
     assert extra[b"status"] == b"held", f"the read lock is not full: {extra}"
     # Unlike redis-benchmark, it completes all its handshakes before it starts the load.
     lockbench = Lockbench(security.LockbenchLogin(nodes.leader()))
-
-    def fewest_connections() -> int:
-        return min(_info(node, "connected_clients") for node in nodes)
-
-    first, *others = nodes
-    point = Point(CONNECTIONS_MAX * len(NODES), 1)
-    words = lockbench.command(first, point, 2 * _DEADLINE_S, 0, ("resplock",), others=others)
-    with site.observed(), closing(generators.Generator(words, nodes.directory / "load")):
-        eventually(
-            lambda: fewest_connections() >= CONNECTIONS_MAX,
-            "the load connects",
-            deadline_s=_DEADLINE_S,
-        )
-        leader = nodes.leader()
+    leader, followers = nodes.leader(), nodes.followers()
+    point, options = Point(CONNECTIONS_MAX * len(NODES), 1), ("resplock", f"-x{leader.port}")
+    words = lockbench.command(leader, point, 2 * _DEADLINE_S, 0, options, others=followers)
+    with site.observed(), closing(generators.Generator(words, nodes.directory / "load")) as load:
+        until_s = time.monotonic() + _DEADLINE_S
+        while _fewest_connections(nodes) < CONNECTIONS_MAX:
+            assert time.monotonic() < until_s, f"the load did not connect: {load.error}"
+            time.sleep(0.5)  # each poll costs three TLS handshakes
+        assert nodes.leader() is leader, "the leader changed before the event"
         with _slow_disks(site, SYNC_MS_MAX / 1000):
             time.sleep(DEFAULT_TTL_S / 3)
-            connections = fewest_connections()
+            connections = _fewest_connections(nodes)
             site.mark_failed(leader)
             leader.kill9()
             time.sleep(DEFAULT_TTL_S + 2)
+            assert load.running, f"the load stopped early: {load.error}"
+            connections = min(connections, _fewest_connections(followers))
             leader.start()
     assert connections >= CONNECTIONS_MAX, f"a node had only {connections} connections"
     return f"{site.application_locks:,} locks were held, with {connections:,} connections per node"
 
 
 def _reconnect_storm(site: Site) -> str:
-    nodes = site.start(has_slow_disks=True, ttl_s=DEFAULT_TTL_S)
+    nodes = site.start(has_slow_disks=True, ttl_s=DEFAULT_TTL_S, rsa_bits=_STORM_RSA_BITS)
     with site.observed():
         leader, followers = nodes.leader(), nodes.followers()
         plan = partial(lock_types.separate_clients, _STORM_CLIENTS)

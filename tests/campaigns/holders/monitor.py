@@ -23,6 +23,10 @@ class Monitor:
         self.writes = 0
         """The number of acknowledged commands of `write`."""
 
+    def connect(self) -> None:
+        """Log in before the event, so that a probe does not measure a handshake among those of a load."""
+        self._call("PING")
+
     def probe(self, name: str) -> None:
         """Time one of `verdict.PROBES`."""
         key, sent_s = (self._node.id, name), time.monotonic()

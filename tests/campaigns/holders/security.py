@@ -25,9 +25,14 @@ APPLICATION_LOGIN = {"user": "app", "password": _PASSWORD}
 """The options of `ClusterNode.wire`."""
 
 
-def start(nodes: Cluster) -> None:
-    """Give new nodes their certificate, users and settings, start them, and wait until they accept logins."""
+def start(nodes: Cluster, rsa_bits: int = 0) -> None:
+    """Give new nodes their certificate, users and settings, start them, and wait until they accept logins.
+
+    rsa_bits: the size of an RSA key to use, instead of the ECDSA key of `resplock certs`.
+    """
     files = certificates.make(_ca_file(nodes["n1"]).parent, *(node.host for node in nodes))
+    if rsa_bits:
+        files.use_rsa_key(rsa_bits)
     users = nodes.directory / "users.acl"
     users.write_text(_USERS)
     for node in nodes:

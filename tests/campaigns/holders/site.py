@@ -52,7 +52,12 @@ class Site:
         self._stopping = threading.Event()
 
     def start(
-        self, *, has_network: bool = False, has_slow_disks: bool = False, ttl_s: int = TTL_S
+        self,
+        *,
+        has_network: bool = False,
+        has_slow_disks: bool = False,
+        ttl_s: int = TTL_S,
+        rsa_bits: int = 0,
     ) -> Cluster:
         """Start the nodes on loopback, in network namespaces, or on disks that can slow down."""
         self._ttl_s = ttl_s
@@ -72,7 +77,7 @@ class Site:
             node.options = tuple(options)
             if self._checkout:
                 node.settings = {"PYTHONPATH": str(self._checkout.resolve())}
-        security.start(self.nodes)
+        security.start(self.nodes, rsa_bits)
         self.nodes.wait_until_healthy()
         self.nodes.wait_for_newest_level()
         return self.nodes
@@ -175,7 +180,9 @@ class Site:
                 fate.node_failed_s = min(fate.node_failed_s, time.monotonic())
 
     def _monitor(self, node: ClusterNode) -> Monitor:
-        return self.cleanup.enter_context(closing(Monitor(node, self.record)))
+        monitor = self.cleanup.enter_context(closing(Monitor(node, self.record)))
+        monitor.connect()
+        return monitor
 
     def _term(self) -> int:
         return max(call(node, "RAFT.STATUS")[b"term"] for node in self.nodes)
