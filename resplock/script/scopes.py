@@ -1,7 +1,7 @@
 """Lexical scopes, which resolve names to variables.
 
-Pure. A function's frame is a list: slot 0 holds the `Run`, and the other slots hold its variables. A variable
-that an inner function uses is captured: its slot holds a cell that both functions share.
+Pure. A function's frame is a list with a slot for each of its variables. A variable that an inner function
+uses is captured: its slot holds a cell that both functions share.
 """
 
 from __future__ import annotations
@@ -24,8 +24,8 @@ class FunctionScope:
         self.outer = outer
         self.has_tail_calls = False
         self._limits_total = limits_total
-        self.size = 1
-        """The number of slots in the frame, including slot 0."""
+        self.size = 0
+        """The number of slots in the frame."""
         self.upvalues: list[tuple[int, int]] = []
         """For each captured variable: (its slot in the enclosing frame, its slot in this frame)."""
         self._blocks: list[dict[str, Local]] = []
@@ -75,7 +75,7 @@ class FunctionScope:
         return known
 
     def _new_slot(self) -> int:
-        if self._limits_total and self.size > LOCALS_MAX:
+        if self._limits_total and self.size == LOCALS_MAX:
             raise TooManyLocals
         self.size += 1
         return self.size - 1
