@@ -35,7 +35,7 @@ _INVALID_BOUND_ERROR: Final = "min or max is not a float"
 def _parse_double(raw: bytes) -> float:
     """Parse a decimal or hexadecimal number as C's strtod does. Overflow yields infinity."""
     if len(raw) <= _FLOAT_BYTES_MAX:
-        if _FLOAT.fullmatch(raw):
+        if raw.isdigit() or _FLOAT.fullmatch(raw):
             return float(raw)
         if _HEXADECIMAL.fullmatch(raw):
             try:
@@ -100,19 +100,14 @@ def _zadd(argv: list[bytes], db: int) -> ops.ZAdd:
     words = argv[at:]
     if not words or len(words) % 2:
         raise syntax_error()
-    if options >= {b"NX", b"XX"}:
+    if options and options >= {b"NX", b"XX"}:
         raise CommandError("XX and NX options at the same time are not compatible")
-    if len(options & {b"GT", b"LT", b"NX"}) > 1:
+    if options and len(options & {b"GT", b"LT", b"NX"}) > 1:
         raise CommandError("GT, LT, and/or NX options at the same time are not compatible")
     increments = b"INCR" in options
     if increments and len(words) > 2:
         raise CommandError("INCR option supports a single increment-element pair")
-    pairs = tuple(
-        [
-            (parse_score(score), member)
-            for score, member in zip(words[::2], words[1::2], strict=True)
-        ]
-    )
+    pairs = tuple([(parse_score(words[at]), words[at + 1]) for at in range(0, len(words), 2)])
     condition: Literal["", "NX", "XX"] = ""
     comparison: Literal["", "GT", "LT"] = ""
     if options:

@@ -46,6 +46,8 @@ class Grammar:
 
 def parse_int64(raw: bytes) -> int:
     """Parse a 64-bit integer like Redis's string2ll: no plus sign, whitespace or leading zeros."""
+    if len(raw) <= _SMALL_DIGITS_MAX and raw.isdigit() and raw[0] != _ZERO:
+        return int(raw)  # the usual case needs no comparison of large integers, which is slow
     digits = raw.removeprefix(b"-")
     if len(raw) <= _INTEGER_BYTES_MAX and digits.isdigit() and (digits[0] != _ZERO or raw == b"0"):
         number = int(raw)
@@ -67,8 +69,10 @@ def parse_int64_at_least(raw: bytes, minimum: int, error: str = "") -> int:
     raise CommandError(error or range_error)
 
 
-_INTEGER_BYTES_MAX = 20
-_ZERO = ord("0")
+_INTEGER_BYTES_MAX: Final = 20
+_SMALL_DIGITS_MAX: Final = 18
+"""Any number with this many digits fits in 64 bits."""
+_ZERO: Final = ord("0")
 
 
 def parse_decimal(raw: bytes) -> Decimal:

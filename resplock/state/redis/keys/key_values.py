@@ -20,13 +20,13 @@ from typing import Final
 
 from resplock import operations as ops
 from resplock.state.components.records import (
-    FREE_LOCK,
     CooldownHold,
     Hold,
     Lock,
     Mode,
     confirmed,
     new_hold,
+    plain_lock,
     renewed,
     with_hold,
 )
@@ -39,20 +39,21 @@ from resplock.types import LockName
 
 ELEMENTS_PER_KEY: Final = 4
 """The number of elements that count as one key in a log entry's key budget."""
+_EXCLUSIVE: Final = Mode.EXCLUSIVE  # cached: the enum lookup is slow on the hot path
 
 
 def string_hold(lock: Lock | None) -> Hold | ops.WrongType | None:
     """Return the hold whose owner is the key's string value, or None if the key does not exist."""
     if lock is None or not lock.holds:
         return None
-    return lock.holds[0] if lock.mode is Mode.EXCLUSIVE else WRONG_TYPE
+    return lock.holds[0] if lock.mode is _EXCLUSIVE else WRONG_TYPE
 
 
 def expiring_hold(lock: Lock | None) -> Hold | ops.WrongType | None:
     """Return the hold that carries the expiry of a string or collection key; None if the key is missing."""
     if lock is None or not lock.holds:
         return None
-    return lock.holds[0] if lock.mode is Mode.EXCLUSIVE or lock.mode >= Mode.HASH else WRONG_TYPE
+    return lock.holds[0] if lock.mode is _EXCLUSIVE or lock.mode >= Mode.HASH else WRONG_TYPE
 
 
 def expire_and_lookup(
@@ -98,9 +99,12 @@ def put_value(store: Store, name: LockName, value: bytes, deadline_ms: int, inde
         lock = revoke_all(store, name, lock, b"replaced", cooldowns)
     version, ttl_ms = store.next_version(index), ttl_until(store, deadline_ms)
     hold = new_hold(store.now, value, version, deadline_ms, ttl_ms, sender=store.sender)
-    store.add_hold(
-        name, store.locks.get(name), with_hold(lock or FREE_LOCK, hold, NO_OPTIONS), hold
-    )
+    if lock is None:  # a new key is a plain lock, and needs none of the rules of `with_hold`
+        store.add_plain(store.locks.writable(name), name, plain_lock(hold))
+        store.totals.acquisitions += 1
+        store.add_event("acquired", name, value, version)
+    else:
+        store.add_hold(name, store.locks.get(name), with_hold(lock, hold, NO_OPTIONS), hold)
     # Only now that the key is taken, so that the next waiter cannot be granted it first.
     if waiter is not None:
         promote(store, waiter.names, index, store.clock_ms + 1)
