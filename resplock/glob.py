@@ -37,6 +37,11 @@ def steps_per_byte(pattern: bytes) -> int:
     return 1 + len(pattern) // 128
 
 
+def ends_with_star(pattern: bytes) -> bool:
+    """Return whether a pattern ends with a star that is neither escaped nor part of a class."""
+    return pattern.endswith(b"*") and parse(pattern)[-1] is None
+
+
 @lru_cache(maxsize=64)
 def compile(pattern: bytes) -> Matcher:  # named as in `re`
     """Return a function that tests whether the pattern matches an entire text.

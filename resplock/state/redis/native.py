@@ -8,7 +8,7 @@ Native scripts cost fewer steps, and can run after an entry's step budget is spe
 changes the result of `apply`, and needs a feature level.
 
 Invariant: a native script checks no permissions, so it runs for a restricted user only if the interpreter
-could deny none of its commands.
+could deny none of its commands. The cost of that check does not depend on the data in the keys.
 """
 
 from __future__ import annotations
@@ -44,10 +44,13 @@ ACTIONS: Final[dict[NativeScript, str]] = {
 _COMMANDS: Final[dict[NativeScript, frozenset[bytes]]] = {
     **{native: native_strings.COMMANDS for _, native in native_strings.NATIVE_SCRIPTS},
     **{native: native_hashes.COMMANDS for _, native in native_hashes.NATIVE_SCRIPTS},
+    native_read_locks.release: native_read_locks.COMMANDS,
 }
-"""The commands that a native script stands for. Read locks are missing, because they use undeclared keys."""
+"""The commands that a native script stands for."""
+_READ_RELEASE: Final = native_read_locks.release
+"""The only native script that has a loop, and that uses undeclared keys."""
 _KEYS_MAX: Final = 3
-"""The most keys that any of those scripts uses."""
+"""The most keys that a script declares, except for the read lock's."""
 
 
 def is_small_call(operation: Eval) -> bool:
@@ -64,17 +67,24 @@ def is_permitted(store: Store, native: NativeScript, operation: Eval) -> bool:
         return False  # only the interpreter can roll back an acquire; see `quota`
     if not operation.user:
         return True
-    commands = _COMMANDS.get(native)
-    if commands is None or store.legacy.restricted_scripts_are_interpreted:
+    if store.legacy.restricted_scripts_are_interpreted:
         return False
-    if len(operation.names) > _KEYS_MAX:
+    is_read_release = native is _READ_RELEASE
+    if len(operation.names) > (native_read_locks.KEYS if is_read_release else _KEYS_MAX):
         return False  # matching keys against patterns costs no steps here, so it needs a bound
-    keys = [key_of(name) for name in operation.names]
-    # A native script takes its channel from its keys.
-    if b"PUBLISH" in commands and not store.legacy.scripts_publish_as_server:
-        if any(map(SERVER_CHANNEL.match, keys)):
+    commands, keys = _COMMANDS[native], [key_of(name) for name in operation.names]
+    prefixes = native_read_locks.timeout_key_prefixes(keys) if is_read_release else []
+    channels: list[bytes] | None = []
+    if b"PUBLISH" in commands:
+        channels = keys[1:2]  # a native script publishes only on KEYS[2]
+        if not store.legacy.scripts_publish_as_server and any(map(SERVER_CHANNEL.match, keys)):
             return False
-    return store.users.permissions(operation.user).covers_script(commands, keys)
+        if store.legacy.restricted_users_have_fewer_native_scripts:
+            if is_read_release:
+                return False
+            channels = None
+    permissions = store.users.permissions(operation.user)
+    return permissions.covers_script(commands, keys, prefixes, channels)
 
 
 def is_cheap_call(store: Store, operation: Eval, bytes_max: int) -> bool:
@@ -92,4 +102,8 @@ def is_cheap_call(store: Store, operation: Eval, bytes_max: int) -> bool:
         operation.script if operation.by_sha else script_sha1(operation.script)
     )
     native = None if program is None else NATIVE_BY_SHAPE.get(program.fingerprint)
-    return native is not None and native in _COMMANDS and is_permitted(store, native, operation)
+    return (
+        native is not None
+        and native is not _READ_RELEASE
+        and is_permitted(store, native, operation)
+    )

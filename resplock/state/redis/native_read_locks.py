@@ -25,6 +25,12 @@ from resplock.state.redis.keys import key_commands
 from resplock.state.store import Store
 from resplock.types import LockName, key_of
 
+KEYS: Final = 5
+"""The number of keys that the script declares."""
+COMMANDS: Final = frozenset(
+    b"GET SET DEL PTTL PEXPIRE HGET HEXISTS HINCRBY HDEL HLEN HKEYS PUBLISH SPUBLISH".split()
+)
+"""The commands whose effects `release` can have, on declared keys and under `timeout_key_prefixes`."""
 _ZERO: Final = ops.ScriptReply(b":0\r\n")
 _ONE: Final = ops.ScriptReply(b":1\r\n")
 _TIMEOUT_KEY_STEPS: Final = 6
@@ -33,7 +39,7 @@ _TIMEOUT_KEY_STEPS: Final = 6
 
 def release(store: Store, operation: ops.Eval, index: int) -> ops.ScriptReply | None:
     """Decrement the reader's count. After the last reader, delete the lock and publish the unlock message."""
-    if len(operation.names) < 5 or len(operation.arguments) < 4:
+    if len(operation.names) < KEYS or len(operation.arguments) < 4:
         return None
     if store.legacy.lacks_collections:
         return None
@@ -74,6 +80,11 @@ def release(store: Store, operation: ops.Eval, index: int) -> ops.ScriptReply | 
     pubsub.publish(store, notification)
     key_commands.execute(store, one, index)
     return _ONE
+
+
+def timeout_key_prefixes(keys: list[bytes]) -> list[bytes]:
+    """Return prefixes that cover all undeclared keys of `release`, given its declared ones."""
+    return [key + b":" for key in keys[2:4]]
 
 
 def _counts_after_release(

@@ -488,6 +488,18 @@ def large_answers_count_in_full(log: LogBuilder) -> None:
 
 
 @scenario
+def restricted_users_have_fewer_native_scripts(log: LogBuilder) -> None:
+    names = tuple([lock_name(0, key) for key in (b"x", b"xc", b"xt", b"x", b"xl")])
+    release = ops.Eval(
+        native_read_locks.RELEASE_SCRIPT.encode(),
+        names,
+        (b"0", b"a", b"PUBLISH", b"9"),
+        user=b"app",
+    )
+    log.send(user_with("+@all"), "HSET x mode read a 1", release)
+
+
+@scenario
 def large_writes_fill_memory(log: LogBuilder) -> None:
     log.limit_memory(5_000)
     log.send("SETRANGE x 4096 v")

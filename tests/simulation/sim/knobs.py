@@ -225,6 +225,8 @@ class Knobs:
     """Whether they also send scripts and denied commands, which wait for all earlier replies."""
     has_native_calls: bool = False
     """Whether those clients also run a script that has a native implementation."""
+    has_read_lock_releases: bool = False
+    """Whether these calls include the release of a read lock. No seed draws this."""
     has_logins: bool = False
     """Whether users have passwords, and starting nodes restrict their clients (see `checkers.logins`)."""
     has_users_files: bool = False

@@ -57,7 +57,7 @@ from tests.simulation.sim.checkers.model_check import ModelChecker
 from tests.simulation.sim.environment import canary
 from tests.simulation.sim.environment.world import MS, S, Violation
 from tests.simulation.sim.knobs import Knobs
-from tests.simulation.sim.workloads.acl_users import SETS
+from tests.simulation.sim.workloads.acl_users import READ_LOCK_DB, SETS
 from tests.simulation.sim.workloads.acquire_options import options_of
 from tests.simulation.sim.workloads.library_scripts import HASHES, SORTED_SETS, is_library_key
 from tests.simulation.sim.workloads.lock_transactions import without_transactions
@@ -604,6 +604,7 @@ class SafetyChecker:
             for each in entry.events
             if isinstance(each, LockEvent)
             and each.name not in (*KEYS, *SETS)
+            and each.name[0] != READ_LOCK_DB
             and not is_library_key(each.name)
         ]
         return dataclasses.replace(entry, ended=ended, events=events)

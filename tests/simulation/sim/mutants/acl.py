@@ -148,7 +148,19 @@ def user_permissions_are_cached_forever(patch: Patch) -> None:
 @mutant_with(**ACL_USERS, has_native_calls=True)
 def native_script_ignores_key_permissions(patch: Patch) -> None:
     """I15: a native script runs on a key that its user may no longer use."""
-    edit_source(patch, Permissions.covers_script, "all(map(checker.allows_any_use, keys))", "True")
+    edit_source(patch, Permissions.covers_script, "checker.allows_any_use(key)", "True")
+
+
+@mutant_with(**ACL_USERS, has_native_calls=True, has_read_lock_releases=True)
+def native_script_ignores_undeclared_keys(patch: Patch) -> None:
+    """I15: the native release of a read lock uses timeout keys that its user may not use."""
+    edit_source(patch, Permissions.covers_script, "checker.allows_any_suffix(prefix)", "True")
+
+
+@mutant_with(**ACL_USERS)
+def interpreted_script_ignores_key_permissions(patch: Patch) -> None:
+    """I15: the interpreter's shortcut grants a key that the script's user may not use."""
+    edit_source(patch, Permissions.selector_for, "checker.allows_any_use(key)", "True")
 
 
 @mutant_with(**ACL_USERS)

@@ -22,6 +22,7 @@ from resplock.operations import (
     AclSetUser,
     Done,
     Eval,
+    HSet,
     KeyRule,
     LoadUsersFile,
     Number,
@@ -32,8 +33,10 @@ from resplock.operations import (
     SAdd,
     ScriptReply,
     Selector,
+    SetString,
     User,
 )
+from resplock.state.redis.native_read_locks import RELEASE_SCRIPT
 from resplock.state.redis.native_strings import NATIVE_SCRIPTS
 from resplock.state.table import LockTable
 from resplock.types import LockName, key_of, lock_name
@@ -55,8 +58,12 @@ _NATIVE_SCRIPT = NATIVE_SCRIPTS[0][0].encode() + b"-- as a user"
 """A release script. The comment sets it apart from the scripts of other workloads."""
 _PUBLISHING_SCRIPT = b"return redis.call('publish', '__lock__:' .. KEYS[1], 'forged') * 0"
 """This needs the same permission, and has the same reply, as `_NATIVE_SCRIPT`."""
+_READ_RELEASE_SCRIPT = RELEASE_SCRIPT.encode() + b"-- as a user"
+"""It replies `_NOT_RELEASED` only after it has used undeclared keys, which no user may."""
+_UNCHECKED_SCRIPTS = (_NATIVE_SCRIPT, _PUBLISHING_SCRIPT, _READ_RELEASE_SCRIPT)
 _MEAN_CONNECTION_TIME = 1500 * MS
 _EMPTY_DB = 7
+READ_LOCK_DB = 8
 _NOT_RELEASED = b":0\r\n"
 _ADDED = b":1\r\n"
 
@@ -132,11 +139,14 @@ class PermissionChecker:
                         raise Violation(f"I15: at {index} {user!r} got {outcome}: {call}")
                     if outcome == ScriptReply(_ADDED):
                         _check_database(call, table)
-                case Eval(script, (name,), user=user) if _needs_key(script):
-                    self._check_script(user, name, outcome, index)
+                case Eval(script) if script in _UNCHECKED_SCRIPTS:
+                    self._check_script(operation, outcome, index)
 
-    def _check_script(self, user: bytes, name: LockName, outcome: Result, index: int) -> None:
+    def _check_script(self, script: Eval, outcome: Result, index: int) -> None:
+        """Check that an `UncheckedScript` succeeds only if its user may write its keys."""
+        user, name = script.user, script.names[0]
         is_allowed = self._allows(user, lock_name(0, key_of(name)))
+        is_allowed &= script.script != _READ_RELEASE_SCRIPT
         if isinstance(outcome, ScriptReply) and (outcome.resp2 == _NOT_RELEASED) != is_allowed:
             raise Violation(f"I15: at {index} {user!r} got {outcome} for {name!r}")
 
@@ -201,11 +211,6 @@ class PermissionChecker:
                     raise Violation(f"H5: {call} was rejected, but took effect")
             elif call.reply != 1 or not took_effect:
                 raise Violation(f"H5: {call} has a reply that does not match the log")
-
-
-def _needs_key(script: bytes) -> bool:
-    """Return whether this is an `UncheckedScript` that succeeds only if its user may write its key."""
-    return script in (_NATIVE_SCRIPT, _PUBLISHING_SCRIPT)
 
 
 def _check_is_rejected(operation: Operation, outcome: Result) -> None:
@@ -297,13 +302,27 @@ class UncheckedScript:
     def arrive(self, process: Process, user: bytes, name: LockName) -> None:
         names = (lock_name(_EMPTY_DB, key_of(name)),)
         script = _PUBLISHING_SCRIPT if name == SETS[0] else _NATIVE_SCRIPT
-        process.node.submit(self, [Eval(script, names, (b"owner",), user=user)])
+        operations: list[Operation] = [Eval(script, names, (b"owner",), user=user)]
+        if process.simulation.knobs.has_read_lock_releases:
+            operations += _read_lock_release(user)
+        process.node.submit(self, operations)
 
     def deliver(self, results: Sequence[Result]) -> None:
         """Ignore the reply: `PermissionChecker` checks the outcome in the log."""
 
     def abort(self) -> None:
         """Ignore the lost connection."""
+
+
+def _read_lock_release(user: bytes) -> list[Operation]:
+    """Return the commands that create a read lock with two readers, and let a user release one of them."""
+    lock, latch = [lock_name(READ_LOCK_DB, key_of(name)) for name in SETS[:2]]
+    names, arguments = (lock, lock, lock, lock, latch), (b"0", b"one", b"PUBLISH", b"1")
+    return [
+        HSet(lock, (b"mode", b"read", b"one", b"1", b"two", b"1")),
+        SetString(LockName(lock + b":two:rwlock_timeout:1"), b"1", 1000),
+        Eval(_READ_RELEASE_SCRIPT, names, arguments, user=user),
+    ]
 
 
 class UserChange:

@@ -5,10 +5,14 @@ from __future__ import annotations
 from random import Random
 from unittest.mock import patch
 
+from msgspec.structs import replace
 from redis.lock import Lock
 
 from resplock import levels
+from resplock.acl.permissions import with_script_commands
+from resplock.acl.rules import apply_rules
 from resplock.operations import (
+    AclSetUser,
     Acquire,
     AcquireOptions,
     Answer,
@@ -20,7 +24,9 @@ from resplock.operations import (
     RemoveElements,
     Renew,
     SetString,
+    User,
 )
+from resplock.resp.access import COMMAND_CATALOG, SCRIPT_CALLABLE_COMMANDS
 from resplock.state.redis import scripts
 from resplock.state.redis.native_hashes import NATIVE_SCRIPTS as HASH_LOCKS
 from resplock.state.redis.native_strings import NATIVE_SCRIPTS as STRING_LOCKS
@@ -114,6 +120,24 @@ def _hash_operation(chance: Random) -> Operation:
             Acquire(LATCH, holder, 5, options=AcquireOptions(delay_ms=4)),
         ]
     )
+
+
+def user_with(rules: str) -> AclSetUser:
+    """Return the operation that creates the user `app`. In a selector, `_` stands for a space."""
+    words = [word.replace("_", " ") if word[0] == "(" else word for word in rules.split()]
+    user = apply_rules(User(b"app"), [word.encode() for word in words], COMMAND_CATALOG)
+    return AclSetUser(with_script_commands(user, SCRIPT_CALLABLE_COMMANDS), 0)
+
+
+def as_user(rules: str, sequence: Steps) -> Steps:
+    """Create a user with these rules, and let that user run all scripts."""
+    return [(0, [user_with(rules)])] + [
+        (
+            later_ms,
+            [replace(each, user=b"app") if type(each) is Eval else each for each in operations],
+        )
+        for later_ms, operations in sequence
+    ]
 
 
 def outcome_of(

@@ -6,13 +6,9 @@ import re
 from unittest.mock import patch
 
 import pytest
-from msgspec.structs import replace
 
 from resplock import levels
-from resplock.acl.permissions import with_script_commands
-from resplock.acl.rules import apply_rules
-from resplock.operations import AclSetUser, Acquire, AcquireOptions, Eval, GetLock, SetString, User
-from resplock.resp.access import COMMAND_CATALOG, SCRIPT_CALLABLE_COMMANDS
+from resplock.operations import Acquire, AcquireOptions, Eval, GetLock, SetString
 from resplock.script import Program
 from resplock.state.dry_run import DryRun
 from resplock.state.queries import evaluate
@@ -23,12 +19,15 @@ from resplock.types import TimestampMs
 from tests.framework.tiers import sampled
 from tests.unit.state.harness import new_table
 from tests.unit.state.redis.scripts.native_comparison import (
+    CHANNEL,
     HASH,
+    LATCH,
     REDIS_PY,
+    RELEASES,
     SCRIPTS,
     TAKES,
     K,
-    Steps,
+    as_user,
     assert_native_matches_interpreter,
     hash_steps,
     outcome_of,
@@ -47,21 +46,6 @@ def test_native_string_scripts_match_interpreter(seed: int, level: int) -> None:
 @pytest.mark.parametrize("seed", range(60))
 def test_native_hash_scripts_match_interpreter(seed: int) -> None:
     assert_native_matches_interpreter(hash_steps(seed), levels.NEWEST)
-
-
-def as_user(rules: str, sequence: Steps) -> Steps:
-    """Create a user with these rules, and let that user run all scripts."""
-    words = [word.replace("_", " ").encode() for word in rules.split()]
-    user = with_script_commands(
-        apply_rules(User(b"app"), words, COMMAND_CATALOG), SCRIPT_CALLABLE_COMMANDS
-    )
-    return [(0, [AclSetUser(user, 0)])] + [
-        (
-            later_ms,
-            [replace(each, user=b"app") if type(each) is Eval else each for each in operations],
-        )
-        for later_ms, operations in sequence
-    ]
 
 
 CALLED = {
@@ -84,6 +68,7 @@ APPLICATION = "~k ~hash ~channel ~latch &* +@all -@dangerous"
             "%W~* &* +@all",
             "%R~* %W~?* &* +@all",
             "~* &other +@all",
+            "~* &chan* +@all",
             "~other &* +@all (~*_&*_+get)",
             "",
         ],
@@ -109,6 +94,23 @@ def test_restricted_user_bypasses_interpreter_when_patched(
 ) -> None:
     with patch.object(Program, "run", autospec=True, side_effect=Program.run) as run:
         outcome_of(as_user(APPLICATION, [(0, [script])]), level)
+    assert run.called is not is_native
+
+
+@pytest.mark.parametrize(
+    ("level", "channels", "is_native"),
+    [
+        (levels.RELEASE_0_10, "&chan*", False),
+        (levels.RELEASE_0_12, "&chan*", True),
+        (levels.RELEASE_0_12, "&other", False),
+    ],
+)
+def test_unlock_needs_only_its_own_channel_when_patched(
+    level: int, channels: str, is_native: bool
+) -> None:
+    unlock = Eval(RELEASES, (HASH, CHANNEL, LATCH), (b"0", b"5", b"me", b"PUBLISH", b"5"))
+    with patch.object(Program, "run", autospec=True, side_effect=Program.run) as run:
+        outcome_of(as_user(f"~* {channels} +@all", [(0, [unlock])]), level)
     assert run.called is not is_native
 
 

@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+import re
 from random import Random
 from unittest.mock import patch
 
 import pytest
+from msgspec.structs import replace
 
-from resplock import levels
+from resplock import levels, limits
+from resplock.acl.permissions import SelectorChecker
 from resplock.operations import (
     Acquire,
     AcquireOptions,
@@ -16,17 +19,21 @@ from resplock.operations import (
     HSet,
     Operation,
     RemoveElements,
+    ScriptLoad,
     ScriptReply,
     SetString,
 )
 from resplock.state.dry_run import DryRun
 from resplock.state.redis import native_read_locks, scripts
 from resplock.types import LockName, TimestampMs, lock_name
+from tests.framework.tiers import sampled
 from tests.unit.state.harness import new_table
 from tests.unit.state.redis.scripts.native_comparison import (
     TTLS,
     Steps,
+    as_user,
     assert_native_matches_interpreter,
+    user_with,
 )
 
 LOCK, CHANNEL, TIMES, LATCH = (lock_name(0, each) for each in (b"rw", b"c", b"{rw}", b"latch"))
@@ -94,6 +101,99 @@ def _operation(chance: Random) -> Operation:
 @pytest.mark.parametrize("seed", range(30))
 def test_native_read_lock_release_matches_interpreter(seed: int) -> None:
     assert_native_matches_interpreter(steps(seed), levels.NEWEST)
+
+
+DECLARED = "~rw ~c ~latch ~{rw} ~{rw}:*:rwlock_timeout"
+APPLICATION = "~rw ~c ~latch ~{rw}* &* +@all -@dangerous"
+CALLED = {"publish", "spublish", *re.findall(r"call\('(\w+)'", native_read_locks.RELEASE_SCRIPT)}
+
+
+@pytest.mark.standard
+@pytest.mark.parametrize(
+    "rules",
+    sampled(
+        [
+            APPLICATION,
+            *(f"~* &* +@all -{command}" for command in sorted(CALLED)),
+            *(APPLICATION.replace(f"{rule} ", "") for rule in ("~rw", "~c", "~latch", "&*")),
+            APPLICATION.replace("&*", "&c"),
+            f"{DECLARED} ~{{rw}}:*:1 &* +@all",
+            f"{DECLARED} &* +@all (~{{rw}}*_+@all)",
+        ],
+        every=4,
+        others=pytest.mark.slow,
+    ),
+)
+def test_native_release_matches_interpreter_for_restricted_user(rules: str) -> None:
+    for seed in range(6):
+        # An administrator acquires, so that the rules decide only about the releases.
+        [user, *sequence] = as_user(rules, steps(seed))
+        for _, operations in sequence:
+            operations[:] = [
+                replace(each, user=b"") if type(each) is Eval and each.script == TAKE else each
+                for each in operations
+            ]
+        assert_native_matches_interpreter([user, *sequence])
+
+
+def release_among(readers: int, rules: str | None, level: int = levels.NEWEST) -> tuple[bytes, int]:
+    """Return the reply and the steps of one reader's release. rules: None for an administrator."""
+    table = new_table(level)
+    table.apply(1, 1, [user_with(rules or ""), ScriptLoad(RELEASE)])
+    table.apply(10, 1, [take(b"%d" % number) for number in range(readers)])
+    [answer] = table.apply(10_000, 1, [replace(release(b"0"), user=b"app" if rules else b"")])
+    assert isinstance(answer, ScriptReply)
+    return answer.resp2, limits.SCRIPT_STEPS_PER_ENTRY - table.script_steps_left
+
+
+@pytest.mark.parametrize(
+    "rules",
+    [
+        APPLICATION,
+        "~* &* +@all -@dangerous",
+        "~rw ~c ~latch ~*rw}* &c +@all",
+        f"{DECLARED} ~{{r?}}:* &* +@all",
+        "~other +get (~*_&*_+@all)",
+    ],
+)
+def test_restricted_release_costs_what_an_administrators_does(rules: str) -> None:
+    assert release_among(100, rules) == release_among(100, None) == (b":0\r\n", 20 + 6 * 99)
+
+
+def test_restricted_release_is_interpreted_below_level_21() -> None:
+    reply, steps_taken = release_among(100, APPLICATION, levels.RELEASE_0_10)
+    assert reply == b":0\r\n"
+    assert steps_taken > 10_000
+
+
+@pytest.mark.parametrize(
+    "pattern",
+    [
+        "",
+        "~{rw}:0:*",  # only the reader's own key
+        "~{rw}:1:*",  # only the other reader's
+        "~{rw}: ~{rw}:0:rwlock_timeout:",
+        r"~{rw}:\* ~{rw}:0:*",
+        "~{rw}[:* ~{rw}:0:*",  # the star is in an unclosed class
+        "%R~{rw}*",
+        "%W~{rw}*",
+        "(~{rw}*_+get)",
+    ],
+)
+def test_release_is_denied_without_access_to_timeout_keys(pattern: str) -> None:
+    reply, _ = release_among(2, f"{DECLARED} &* +@all {pattern}")
+    assert reply.startswith(b"-ERR ACL failure in script: No permissions to access a key")
+
+
+def test_permission_check_does_not_grow_with_readers_when_patched() -> None:
+    """Matching costs no steps, and is slow for a long key and many patterns."""
+    with (
+        patch.object(SelectorChecker, "allows_key", side_effect=AssertionError("per key")),
+        patch.object(SelectorChecker, "allows_any_use", return_value=True) as keys,
+        patch.object(SelectorChecker, "allows_any_suffix", return_value=True) as prefixes,
+    ):
+        assert release_among(500, APPLICATION)[0] == b":0\r\n"
+    assert (keys.call_count, prefixes.call_count) == (5, 2)
 
 
 def test_common_releases_bypass_interpreter() -> None:
