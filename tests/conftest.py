@@ -9,6 +9,7 @@ from collections.abc import Iterator
 import pytest
 from hypothesis import HealthCheck, settings
 
+from scripts import compile_pause
 from tests.framework.redis_process import RedisProcess
 from tests.unit.resp.real_redis import RealRedis
 
@@ -30,6 +31,12 @@ def pytest_configure() -> None:
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     if 0 < soft < 1024 <= hard:
         resource.setrlimit(resource.RLIMIT_NOFILE, (1024, hard))
+
+
+def pytest_sessionstart(session: pytest.Session) -> None:
+    """Keep `make run` in another terminal from compiling, and so from changing the servers' build."""
+    if paused := compile_pause.pause():
+        session.config.add_cleanup(paused.close)
 
 
 def pytest_xdist_auto_num_workers(config: pytest.Config) -> int:

@@ -26,6 +26,7 @@ SETTINGS = {
     # `make test ARGS=...` exports both, and the examples' `make run` would pass them to the server.
     "MAKEFLAGS": "",
     "ARGS": "",
+    "COMPILE": "no",
 }
 """The environment of the commands."""
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import shutil
+import signal
 import subprocess
 import sys
 from pathlib import Path
@@ -159,6 +160,50 @@ def test_release_build_fails_without_profile(clone: Path, training: str, error: 
     assert compiling.returncode == 1
     assert error in compiling.stderr
     assert not (clone / "build" / "machine-code" / "current").exists()
+
+
+C_COMPILER = """#!/bin/sh
+# Logs each group that it compiles. While the file `interrupt` exists, it kills the build at the second one.
+case "$*" in *" -c "*__native_resplock_*)
+    [ -e interrupt ] && [ -s compiled ] && kill -9 $PPID && exit 1
+    echo "$*" | sed 's/.*__native_resplock_\\([a-z]*\\).*/\\1/' >>compiled
+esac
+while [ "$1" != -o ]; do shift; done
+echo "$2" >"$2"
+"""
+COMPILE_TWO_GROUPS = """
+import os, sys
+os.environ["CC"] = os.path.abspath("cc")
+sys.path[:0] = ["scripts", "."]
+import compile_modules
+compile_modules.GROUPS = {"one": ("one.py",), "two": ("two.py",)}
+compile_modules.main(lambda *arguments: compile_modules.compile_into(*arguments, jobs=1))
+"""
+
+
+@pytest.mark.timeout(300)
+@pytest.mark.parametrize("is_edited", [False, pytest.param(True, marks=pytest.mark.slow)])
+def test_killed_build_is_not_used_and_resumes_unless_source_changed(
+    clone: Path, is_edited: bool
+) -> None:
+    (clone / "cc").write_text(C_COMPILER)
+    (clone / "cc").chmod(0o755)
+    (clone / "resplock" / "one.py").write_text("def f(x: int) -> int:\n    return 2 * x + 1\n")
+    (clone / "resplock" / "two.py").touch()
+    builds = clone / "build" / "machine-code"
+    (clone / "interrupt").touch()
+    assert run(clone, COMPILE_TWO_GROUPS).returncode == -signal.SIGKILL
+    assert not (builds / "current").exists()
+
+    (clone / "interrupt").unlink()
+    if is_edited:
+        (clone / "resplock" / "one.py").write_text("def f(x: int) -> int:\n    return 30 * x + 1\n")
+    resumed = run(clone, COMPILE_TWO_GROUPS)
+    assert not resumed.returncode, resumed.stderr
+    assert (clone / "compiled").read_text().split() == ["one"] * (1 + is_edited) + ["two"]
+    current = builds / (builds / "current").read_text()
+    assert len(list(current.rglob("*.so"))) == 4  # each group, and its module's loader
+    assert [each for each in builds.iterdir() if each.is_dir()] == [current]
 
 
 def test_progress_is_weighted_by_size_of_c_files(clone: Path) -> None:
