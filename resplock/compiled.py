@@ -11,9 +11,9 @@ own directory, and the file `current` names the latest finished one.
 
 from __future__ import annotations
 
+import os
 import sys
-from collections.abc import Sequence
-from importlib.abc import MetaPathFinder
+from collections.abc import Iterator, Sequence
 from importlib.machinery import (
     EXTENSION_SUFFIXES,
     ModuleSpec,
@@ -51,7 +51,17 @@ def is_current() -> bool:
         compiled_at = CURRENT.stat().st_mtime
     except OSError:
         return False
-    return compiled_at > max(source.stat().st_mtime for source in _PACKAGE.rglob("*.py"))
+    return compiled_at > max(os.stat(source).st_mtime for source in _find_files(_PACKAGE, ".py"))
+
+
+def _find_files(directory: Path | str, suffix: str) -> Iterator[str]:
+    """Yield the paths in a tree that end in `suffix`. Every command waits for this, and `rglob` is slower."""
+    with os.scandir(directory) as entries:
+        for entry in entries:
+            if entry.name.endswith(suffix):
+                yield entry.path
+            elif entry.name != "__pycache__" and entry.is_dir(follow_symlinks=False):
+                yield from _find_files(entry.path, suffix)
 
 
 def choose(exclude: tuple[str, ...] = ()) -> None:
@@ -79,15 +89,21 @@ def use_pure_python() -> None:
     sys.meta_path[:] = [each for each in sys.meta_path if not isinstance(each, CompiledFinder)]
 
 
-class CompiledFinder(MetaPathFinder):
-    """An import finder for the extension modules of one compilation."""
+class CompiledFinder:
+    """An import finder for the extension modules of one compilation.
+
+    It does not inherit from `MetaPathFinder`, because `importlib.abc` is a slow import.
+    """
 
     def __init__(self, directory: Path, exclude: tuple[str, ...] = ()) -> None:
         self._exclude = exclude
         suffix = EXTENSION_SUFFIXES[0]  # specific to this Python version
+        files = _find_files(directory, suffix) if directory.is_dir() else ()
         self._files = {
-            ".".join(file.relative_to(directory).parts).removesuffix(suffix): file
-            for file in directory.rglob(f"*{suffix}")
+            file.removeprefix(f"{directory}{os.sep}")
+            .removesuffix(suffix)
+            .replace(os.sep, "."): file
+            for file in files
         }
 
     @property

@@ -16,7 +16,6 @@ from typing import IO, Any
 
 import click
 
-from resplock.cli import options
 from resplock.cli.common import parameters
 from resplock.cli.common.connection import connection_options
 from resplock.cli.common.target import Target
@@ -26,7 +25,7 @@ from resplock.errors import ResplockError
 _STDOUT = 1
 
 
-@click.command(cls=SectionedCommand, context_settings=options.SETTINGS_CONTEXT)
+@click.command(cls=SectionedCommand, context_settings=parameters.ENVIRONMENT_CONTEXT)
 @click.argument("file", type=parameters.ExpandedPath())
 @connection_options
 @click.option(

@@ -18,14 +18,14 @@ from resplock.addresses import Address, ClusterNode, join_host, parse_address
 from resplock.cli import options
 from resplock.cli.certs import DevCertificates
 from resplock.cli.common import sources
-from resplock.cli.common.parameters import ExpandedPath, with_options
+from resplock.cli.common.parameters import ENVIRONMENT_CONTEXT, ExpandedPath, with_options
 from resplock.cli.supervisor import Supervisor
 from resplock.errors import ConfigError, ResplockError
 
 _NODES_MAX = 9
 
 
-@click.command(cls=options.SettingsCommand, context_settings=options.SETTINGS_CONTEXT)
+@click.command(cls=options.SettingsCommand, context_settings=ENVIRONMENT_CONTEXT)
 @click.option(
     "--nodes",
     default=3,

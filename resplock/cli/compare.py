@@ -11,9 +11,9 @@ from typing import TYPE_CHECKING, Any
 import click
 import msgspec
 
-from resplock.cli import options
 from resplock.cli.cluster_client import ClusterClient, NodeClient, Unavailable, exit_on_signals
 from resplock.cli.common.connection import connection_options
+from resplock.cli.common.parameters import ENVIRONMENT_CONTEXT
 from resplock.cli.common.target import Target
 from resplock.cli.common.units import Duration
 from resplock.cli.common.usage import SectionedCommand
@@ -27,7 +27,7 @@ _NOT_COMPARED = 2
 """The exit status if the comparison failed."""
 
 
-@click.command(cls=SectionedCommand, context_settings=options.SETTINGS_CONTEXT)
+@click.command(cls=SectionedCommand, context_settings=ENVIRONMENT_CONTEXT)
 @connection_options
 @click.option(
     "--pause",

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import ExitStack
 from typing import cast
 
 from resplock import levels
@@ -11,12 +12,16 @@ from resplock.cluster_status import NodeStatus, StatusUnavailable
 _TIMEOUT_S = 2.0
 
 
-def query_status(target: Target) -> NodeStatus:
-    """Return a node's reply to RAFT.STATUS, with a short timeout and no retries. Raises StatusUnavailable."""
+def query_status(target: Target, keep_open: ExitStack | None = None) -> NodeStatus:
+    """Return a node's reply to RAFT.STATUS, with a short timeout and no retries. Raises StatusUnavailable.
+
+    keep_open: closes the connection, which is otherwise closed on return.
+    """
     import redis  # expensive import that `serve` does not need
 
     try:
-        with target.client(_TIMEOUT_S, retry=False) as client:
+        with ExitStack() as own:
+            client = (keep_open or own).enter_context(target.client(_TIMEOUT_S, retry=False))
             status = cast(NodeStatus, client.execute_command("RAFT.STATUS"))
     except redis.AuthenticationError as error:
         raise StatusUnavailable(target.explain(error), is_denied=True) from error

@@ -13,9 +13,9 @@ from collections.abc import Collection, Sequence
 import click
 
 from resplock.addresses import split_host
-from resplock.cli import options
 from resplock.cli.cluster_client import NodeClient, Unavailable
 from resplock.cli.common.connection import connection_options
+from resplock.cli.common.parameters import ENVIRONMENT_CONTEXT
 from resplock.cli.common.target import Target
 from resplock.cli.common.units import Duration
 from resplock.cli.common.usage import SectionedCommand
@@ -25,7 +25,7 @@ _REPLY_TIMEOUT_S = 10.0
 _RETRY_INTERVAL_S = 0.25
 
 
-@click.command(cls=SectionedCommand, context_settings=options.SETTINGS_CONTEXT)
+@click.command(cls=SectionedCommand, context_settings=ENVIRONMENT_CONTEXT)
 @click.argument("ids", nargs=-1, required=True, metavar="ID...")
 @connection_options
 @click.option(

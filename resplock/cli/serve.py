@@ -10,7 +10,7 @@ import click
 from resplock.addresses import Address
 from resplock.cli import options
 from resplock.cli.common import sources
-from resplock.cli.common.parameters import with_options
+from resplock.cli.common.parameters import ENVIRONMENT_CONTEXT, with_options
 from resplock.config import Settings, resolve_settings
 from resplock.errors import ConfigError, ResplockError
 from resplock.server.membership.cluster_list import read_list
@@ -121,7 +121,7 @@ def _check(context: click.Context, settings: Settings) -> int:
     return int(any(each.is_problem for each in results))
 
 
-@click.command(cls=Serve, context_settings=options.SETTINGS_CONTEXT)
+@click.command(cls=Serve, context_settings=ENVIRONMENT_CONTEXT)
 @with_options(
     *options.PER_NODE,
     *options.SHARED,

@@ -6,13 +6,14 @@ import json
 import sys
 from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
 from typing import Any, NoReturn
 
 import click
 
 from resplock.addresses import split_host
-from resplock.cli import options
 from resplock.cli.common.connection import node_list_options
+from resplock.cli.common.parameters import ENVIRONMENT_CONTEXT
 from resplock.cli.common.target import Target
 from resplock.cli.common.usage import SectionedCommand
 from resplock.cli.node_query import query_status
@@ -30,7 +31,7 @@ _NUMERIC_COLUMNS = ("TERM", "COMMIT", "APPLIED", "LAG", "PRIORITY")
 _HEADER = ("NODE", "ROLE", "ADDRESS", *_NUMERIC_COLUMNS, "VERSION", "LINK")
 
 
-@click.command(cls=SectionedCommand, context_settings=options.SETTINGS_CONTEXT)
+@click.command(cls=SectionedCommand, context_settings=ENVIRONMENT_CONTEXT)
 @node_list_options
 @click.option(
     "--json",
@@ -51,8 +52,9 @@ def status(targets: Sequence[Target], as_json: bool) -> None:
     The exit status is 0 if the cluster has a leader and a quorum, and 1 otherwise. It is also 1 if the
     nodes in --url belong to separate clusters.
     """
-    with ThreadPoolExecutor(len(targets)) as pool:
-        queries = [(target, pool.submit(_query, target)) for target in targets]
+    # While a connection is open, redis-py reuses its TLS context instead of loading the system's CAs again.
+    with ExitStack() as connections, ThreadPoolExecutor(len(targets)) as pool:
+        queries = [(target, pool.submit(_query, target, connections)) for target in targets]
         for target, query in queries:
             if isinstance(entry := query.result(), dict):
                 # The other queries are still running, so a silent node costs only one timeout.
@@ -152,9 +154,9 @@ def _print_table(cluster: ClusterStatus) -> None:
         click.echo(f"\n{cluster.handover}")
 
 
-def _query(target: Target) -> NodeStatus | StatusUnavailable:
+def _query(target: Target, keep_open: ExitStack | None = None) -> NodeStatus | StatusUnavailable:
     try:
-        return query_status(target)
+        return query_status(target, keep_open)
     except StatusUnavailable as error:
         return error
 

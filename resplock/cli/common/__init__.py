@@ -10,5 +10,6 @@ The client-only package includes these modules, so they run on Python 3.9 and im
     sources.py       where a setting's value came from, for error messages
     messages.py      best-effort progress messages
     command_line.py  hiding secrets from process listings
+    imports.py       importing without garbage collections
     prctl.py         Linux prctl(2) calls
 """

@@ -20,23 +20,6 @@ def check_files(
         raise ConfigError("--key requires --cert")
     if ca_file is None and certificate is None:
         return
-    try:
-        from resplock.server.tls import pem_files  # slow import; only needed for TLS
-    except ModuleNotFoundError:
-        _check_without_diagnosis(ca_file, certificate, key, passphrase)
-        return
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    if ca_file is not None:
-        pem_files.load_ca_file(context, ca_file, "--cacert")
-    if certificate is not None:
-        flags = ("--cert", "--key" if key else "--cert", "--key-pass-file")
-        pem_files.KeyPair(certificate, key or certificate, passphrase, flags).load_into(context)
-
-
-def _check_without_diagnosis(
-    ca_file: Path | None, certificate: Path | None, key: Path | None, passphrase: str
-) -> None:
-    """Load the files in a client-only installation, which lacks the server's detailed error messages."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     files = f"--cacert {ca_file}"
     try:
@@ -45,7 +28,25 @@ def _check_without_diagnosis(
         if certificate is not None:
             files = f"--cert {certificate} and its key (an encrypted key needs --key-pass-file)"
             context.load_cert_chain(certificate, key, passphrase)
-    except OSError as error:
+    except (OSError, ValueError) as error:  # the latter for a passphrase that is too long
+        _diagnose(ca_file, certificate, key, passphrase)
+        reason = getattr(error, "strerror", error)
         raise ConfigError(
-            f"cannot load {files}: {error.strerror}. TLS files must be UTF-8 text, in PEM format"
+            f"cannot load {files}: {reason}. TLS files must be UTF-8 text, in PEM format"
         ) from error
+
+
+def _diagnose(
+    ca_file: Path | None, certificate: Path | None, key: Path | None, passphrase: str
+) -> None:
+    """Raise the server's more detailed ConfigError, unless only the client is installed."""
+    try:
+        from resplock.server.tls import pem_files  # slow import; loads much of the compiled build
+    except ModuleNotFoundError:
+        return
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    if ca_file is not None:
+        pem_files.load_ca_file(context, ca_file, "--cacert")
+    if certificate is not None:
+        flags = ("--cert", "--key" if key else "--cert", "--key-pass-file")
+        pem_files.KeyPair(certificate, key or certificate, passphrase, flags).load_into(context)

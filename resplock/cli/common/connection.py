@@ -21,6 +21,7 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import replace
 from functools import wraps
+from importlib import import_module
 from pathlib import Path
 from typing import Any
 
@@ -29,6 +30,7 @@ from click.core import ParameterSource
 
 from resplock.cli.common import sources, urls
 from resplock.cli.common.client_certificates import check_files
+from resplock.cli.common.imports import fast_imports
 from resplock.cli.common.parameters import ExpandedPath, Option, with_options
 from resplock.cli.common.secret_files import read_secret
 from resplock.cli.common.target import Target
@@ -167,6 +169,8 @@ def node_list_options(command: Command) -> Command:
     )
     @wraps(command)
     def with_targets(*args: Any, **values: Any) -> None:
+        with fast_imports():
+            import_module("redis")  # not at the top, so that --help does not wait for it
         targets = _Values(values).targets(is_administrative=True)
         command(*args, targets=_over_tcp(targets), **values)
 

@@ -17,6 +17,7 @@ from resplock.cli.history.report import OpenHold, Report
 from resplock.cli.history.table import INDENT, Row, table, wrap, wrap_command
 from resplock.cli.history.times import format_time, zone_name
 from resplock.client.protocol import history
+from resplock.client.protocol.durations import format_duration
 from resplock.client.protocol.history import (
     Contention,
     Filter,
@@ -25,7 +26,6 @@ from resplock.client.protocol.history import (
     LossGroup,
     Overlap,
     Wait,
-    format_duration,
 )
 
 _OWNER_BYTES_MAX = 128

@@ -13,6 +13,7 @@ import click
 from resplock import limits
 from resplock.cli.common import parameters
 from resplock.cli.common.connection import lock_connection_options
+from resplock.cli.common.imports import fast_imports
 from resplock.cli.common.messages import open_streams
 from resplock.cli.common.target import Target
 from resplock.cli.common.units import Seconds
@@ -217,16 +218,17 @@ def run(
         )
     if wait_s is None:  # a second host would wait out --at-least, and then run the job too
         wait_s = 0 if at_least_s and not once else math.inf
-    import redis  # expensive import that other commands do not need
-    from redis.backoff import NoBackoff
-    from redis.retry import Retry
+    with fast_imports():
+        import redis  # expensive import that other commands do not need
+        from redis.backoff import NoBackoff
+        from redis.retry import Retry
 
-    from resplock.cli.run.once_marker import OnceMarker
-    from resplock.cli.run.runner import Runner, RunOptions
-    from resplock.client import Lock, Semaphore
-    from resplock.client.protocol.abandoned import PendingCancellations
-    from resplock.client.runtime import naming
-    from resplock.client.runtime.sync_runtime import SyncRuntime
+        from resplock.cli.run.once_marker import OnceMarker
+        from resplock.cli.run.runner import Runner, RunOptions
+        from resplock.client import Lock, Semaphore
+        from resplock.client.protocol.abandoned import PendingCancellations
+        from resplock.client.runtime import naming
+        from resplock.client.runtime.sync_runtime import SyncRuntime
 
     # Name the connections after the command, so that operators can see which job holds the lock.
     naming.name_after(command[0])

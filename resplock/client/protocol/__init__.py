@@ -18,5 +18,6 @@ These modules do no I/O. A rule is a generator that yields effects, which `respl
     commands.py       building commands and parsing replies
     retries.py        error classification and backoff
     logs.py           rate-limited warnings
+    durations.py      durations as text
     effects.py        the I/O that a rule can request
 """
