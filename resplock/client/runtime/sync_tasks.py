@@ -14,14 +14,19 @@ import math
 from collections import deque
 from collections.abc import Callable, Coroutine, Generator
 from contextvars import copy_context
-from typing import TYPE_CHECKING, Any
+from typing import Any, Protocol
 
 from resplock.client.process import ForkedError
 from resplock.client.protocol.effects import clock
+from resplock.client.runtime.threads import WorkerPool
 
-if TYPE_CHECKING:
-    from resplock.client.runtime.sync_driver import SyncSignal
-    from resplock.client.runtime.threads import WorkerPool
+
+class Wakeup(Protocol):
+    """Wakes a thread. A `set` before the `block` is not lost."""
+
+    def set(self) -> None: ...
+
+    def block(self, timeout_s: float) -> bool: ...
 
 
 class Task:
@@ -67,7 +72,7 @@ class Task:
 class Tasks:
     """The tasks of one driver. They occupy one worker thread, for as long as any is unfinished."""
 
-    def __init__(self, workers: WorkerPool, wakeup: SyncSignal, mutex: Any) -> None:
+    def __init__(self, workers: WorkerPool, wakeup: Wakeup, mutex: Any) -> None:
         self.ready: deque[Task] = deque()
         self.wakeup = wakeup
         self._workers = workers
