@@ -251,6 +251,14 @@ def _fewest_connections(nodes: Iterable[ClusterNode]) -> int:
     return min(_info(node, "connected_clients") for node in nodes)
 
 
+def _wait_until_connected(load: generators.Generator, nodes: list[ClusterNode]) -> None:
+    until_s = time.monotonic() + _DEADLINE_S
+    while _fewest_connections(nodes) < CONNECTIONS_MAX:
+        assert load.running, f"the load stopped early: {load.error}"
+        assert time.monotonic() < until_s, "the load did not connect"
+        time.sleep(0.5)  # each poll costs a TLS handshake
+
+
 def _limits_of_default_ttl(site: Site) -> str:
     nodes = site.start(has_slow_disks=True, ttl_s=DEFAULT_TTL_S)
     each = math.ceil(LOCKS_MAX / _APPLICATIONS)
@@ -265,10 +273,7 @@ def _limits_of_default_ttl(site: Site) -> str:
     point, options = Point(CONNECTIONS_MAX * len(NODES), 1), ("resplock", f"-x{leader.port}")
     words = lockbench.command(leader, point, 2 * _DEADLINE_S, 0, options, others=followers)
     with site.observed(), closing(generators.Generator(words, nodes.directory / "load")) as load:
-        until_s = time.monotonic() + _DEADLINE_S
-        while _fewest_connections(nodes) < CONNECTIONS_MAX:
-            assert time.monotonic() < until_s, f"the load did not connect: {load.error}"
-            time.sleep(0.5)  # each poll costs three TLS handshakes
+        _wait_until_connected(load, list(nodes))
         assert nodes.leader() is leader, "the leader changed before the event"
         with _slow_disks(site, SYNC_MS_MAX / 1000):
             time.sleep(DEFAULT_TTL_S / 3)
@@ -276,8 +281,7 @@ def _limits_of_default_ttl(site: Site) -> str:
             site.mark_failed(leader)
             leader.kill9()
             time.sleep(DEFAULT_TTL_S + 2)
-            assert load.running, f"the load stopped early: {load.error}"
-            connections = min(connections, _fewest_connections(followers))
+            _wait_until_connected(load, followers)  # they close connections during a long election
             leader.start()
     assert connections >= CONNECTIONS_MAX, f"a node had only {connections} connections"
     return f"{site.application_locks:,} locks were held, with {connections:,} connections per node"
