@@ -30,6 +30,7 @@ from resplock.operations import (
 )
 from resplock.state.containers import run_sort
 from resplock.state.containers.multimap import MultiMap
+from resplock.state.containers.slotmap import SlotMap
 from resplock.state.containers.timers import Timers
 from resplock.types import LockName, hash_slot, lock_name
 from tests.unit.state.harness import new_table
@@ -134,6 +135,16 @@ def test_timers_presort_near_deadlines_incrementally(monkeypatch: pytest.MonkeyP
 def test_hash_slots_match_redis_cluster(key: bytes, slot: int) -> None:
     """Values from the Redis Cluster specification, and CLUSTER KEYSLOT of a real Redis."""
     assert hash_slot(lock_name(0, key)) == slot
+
+
+def test_slot_map_finds_more_names_than_it_caches() -> None:
+    records: SlotMap[int] = SlotMap()
+    names = [lock_name(0, form % n) for n in range(1000) for form in (b"%d", b"a{%d}", b"{}%d")]
+    for number, name in enumerate(names):
+        records.writable(name)[name] = number
+    for number, name in enumerate(names):
+        assert records.get(name) == number
+        assert name in records.names(hash_slot(name))
 
 
 # --- owners --------------------------------------------------------------------------------------
