@@ -131,7 +131,6 @@ BEFORE = {
         kill -9 $pid; tail --pid=$pid -f /dev/null
         mv data var/lib/resplock""",
     "resplock restore /var/backups/": "rm -r var/lib/resplock",
-    "resplock restore --empty": "rm -r var/lib/resplock",
     "LOCK.GET orders/42": "redis-cli -p 7379 HSET orders/42 285475da-9152-4c83-822a-67ee2f116a79:52 1",
     "observe()": "redis-cli -p 7379 LOCK.ACQUIRE scheduler me META 1 candidate web-1",
 }
