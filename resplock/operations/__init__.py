@@ -23,6 +23,7 @@ each other. Each module defines requests together with their answers:
     senders        the clients that sent an entry's operations
     encoding       the encoding of an entry's payload
     connection_bound  which operations are tied to a connection; not re-exported
+    inspection     the type of an operation or query, and the keys that it names
     feature_levels the feature level that each type and field needs
     large_values   which operations have a value over 64 KiB
     events         wait completions, and events for subscribers
@@ -50,6 +51,7 @@ from resplock.operations.events import *
 from resplock.operations.failures import *
 from resplock.operations.feature_levels import *
 from resplock.operations.hashes import *
+from resplock.operations.inspection import *
 from resplock.operations.internal import *
 from resplock.operations.keys import *
 from resplock.operations.large_values import *

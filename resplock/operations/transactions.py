@@ -131,26 +131,3 @@ NodeFailure: TypeAlias = InDoubt | NoLeader | Busy | Moved | Loading
 
 Result: TypeAlias = Answer | NodeFailure | CommandError
 """The outcome of a command."""
-
-
-def keys_read_by(query: Operation | Query) -> tuple[LockName, ...]:
-    """Return the keys that a query reads; empty if it may read any key."""
-    # BY and GET patterns can name any key.
-    if isinstance(query, SortRo) and (query.by_pattern is not None or query.get_patterns):
-        return ()
-    names: tuple[LockName, ...] | None = getattr(query, "names", None)
-    if names is not None:
-        return names
-    name: LockName | None = getattr(query, "name", None)
-    return () if name is None else (name,)
-
-
-def keys_named_by(command: Operation | Query) -> list[LockName]:
-    """Return the distinct keys that a command names, in order, including a transaction's watched keys."""
-    if isinstance(command, LoggedQuery):
-        return keys_named_by(command.query)
-    if not isinstance(command, Exec):
-        return list(dict.fromkeys(keys_read_by(command)))
-    names = [name for name, _ in command.watched]
-    names += [name for step in command.steps for name in keys_named_by(step)]
-    return list(dict.fromkeys(names))

@@ -10,7 +10,7 @@ sends the excess queries back (`Node.link_congested`).
 from __future__ import annotations
 
 from itertools import islice
-from typing import Final, final
+from typing import Any, Final, final
 
 from resplock import limits
 from resplock import operations as ops
@@ -28,6 +28,9 @@ _NUMERIC_QUERIES: Final = frozenset(
     }
 )
 """Common queries whose reply is short, however large their keys are."""
+_SORT_RO: Final = ops.SortRo
+_GET_LOCK: Final = ops.GetLock
+"""Module-level `Final` aliases, which the compiled build loads faster than a module's attributes."""
 
 
 @final
@@ -63,11 +66,11 @@ class QueryWindow:
         self._total_bytes = 0
 
 
-def _estimate_bytes(query: ops.Query, table: LockTable) -> int:
+def _estimate_bytes(query: Any, table: LockTable) -> int:
     """Estimate the size of a query's keys and reply."""
-    if isinstance(query, ops.SortRo) and query.get_patterns:
+    if type(query) is _SORT_RO and query.get_patterns:
         return limits.VALUES_BYTES_MAX  # the values of any keys
-    size = _listed_bytes(query, table) if isinstance(query, ops.GetLock) else 0
+    size = _listed_bytes(query, table) if type(query) is _GET_LOCK else 0
     for name in ops.keys_read_by(query):
         if type(query) in _NUMERIC_QUERIES or (lock := table.locks.get(name)) is None:
             size += len(name)

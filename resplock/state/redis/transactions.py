@@ -25,7 +25,7 @@ transaction also has its own work and reply size limits; if it exceeds them, it 
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from typing import TYPE_CHECKING, Final, TypeAlias
+from typing import TYPE_CHECKING, Any, Final, TypeAlias, cast
 
 import msgspec
 from msgspec.structs import replace
@@ -58,16 +58,14 @@ _LIBRARY_WRITES: Final = (
     ops.FunctionRestore,
 )
 """Operations that modify the function libraries in place."""
-_LISTING_QUERIES: Final = (ops.ListLocks, ops.Keys, ops.Scan)
+_LISTING_QUERIES: Final = ops.types_in(ops.ListLocks | ops.Keys | ops.Scan)
 """Queries that list many keys."""
-_SLOW_QUERIES: Final = (
-    ops.RandomKey,
-    ops.Lcs,
-    ops.Dump,
-    ops.FunctionDump,
-    ops.FunctionList,
+_SLOW_QUERIES: Final = _LISTING_QUERIES | ops.types_in(
+    ops.RandomKey | ops.Lcs | ops.Dump | ops.FunctionDump | ops.FunctionList
 )
-"""Queries that may be as slow as those in `_LISTING_QUERIES`."""
+"""Those, and the queries that may be as slow."""
+_SET_COMMANDS: Final = ops.types_in(ops.SetQuery | ops.SetOperation)
+_COLLECTION_QUERIES: Final = ops.types_in(ops.CollectionQuery)
 _PAGE_BYTES: Final = max(limits.LIST_BYTES_MAX, limits.VALUES_BYTES_MAX)
 _SHORT_BYTES: Final = 2 * limits.KEY_BYTES_MAX
 _NEWER_LOCK_FIELDS_BYTES: Final = 6
@@ -233,26 +231,28 @@ def is_unchanged(store: Store, name: LockName, number: int, index: int) -> bool:
 
 def step_cost(store: Store, step: ops.Operation | ops.Query) -> int:
     """Estimate the cost of an operation or query: about one step per key."""
-    if isinstance(step, ops.KeepAlive):
+    if type(step) is ops.KeepAlive:
         return 1 + store.owners.count(step.owner)
-    command = step.query if isinstance(step, ops.LoggedQuery) else step
-    if isinstance(command, (*_LISTING_QUERIES, *_SLOW_QUERIES)):
+    command: Any = step.query if type(step) is ops.LoggedQuery else step
+    kind = type(command)
+    if kind in _SLOW_QUERIES:
         return limits.TRANSACTION_PAGE_STEPS
-    names = getattr(command, "names", ())
-    if isinstance(command, ops.SetQuery | ops.SetOperation):
+    names = command.names if hasattr(command, "names") else ()
+    if kind in _SET_COMMANDS:
         return elements.full_scan_cost(store, names) or 1
-    if isinstance(command, ops.Sort | ops.SortRo):
-        return sorting.sort_cost(store, command.query if isinstance(command, ops.Sort) else command)
+    if kind is ops.Sort or kind is ops.SortRo:
+        return sorting.sort_cost(store, command.query if kind is ops.Sort else command)
     return len(names) or 1
 
 
 def _reply_size(step: ops.Operation, result: ops.Answer) -> int:
     """Return the approximate size of a reply, or an upper bound if the reply may differ between replicas."""
-    query = step.query if isinstance(step, ops.LoggedQuery) else None
-    if isinstance(query, _LISTING_QUERIES):
-        return _PAGE_BYTES
-    if isinstance(query, ops.GetStats | ops.RandomKey):
-        return _SHORT_BYTES
+    if type(step) is ops.LoggedQuery:
+        kind = type(step.query)
+        if kind in _LISTING_QUERIES:
+            return _PAGE_BYTES
+        if kind is ops.GetStats or kind is ops.RandomKey:
+            return _SHORT_BYTES
     if type(result) is ops.LockInfo:  # every release must compute the same size
         counted = replace(result, holds=0, user=None, client_name=None, address=None)
         return (
@@ -278,8 +278,8 @@ def evaluate_logged_query(table: LockTable, operation: ops.LoggedQuery, index: i
 
 def evaluate_in_apply(table: LockTable, query: ops.Query, index: int) -> ops.Answer:
     """Evaluate a query during `apply`, after processing the overdue expirations of its keys."""
-    if isinstance(query, ops.CollectionQuery):
-        return data_types.evaluate_in_apply(table, query, index)
+    if type(query) in _COLLECTION_QUERIES:
+        return data_types.evaluate_in_apply(table, cast("ops.CollectionQuery", query), index)
     for name in ops.keys_read_by(query):
         releases.expire_overdue(table, name, index)
     try:

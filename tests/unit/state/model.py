@@ -74,7 +74,7 @@ from resplock.operations import (
     Unblocked,
     WaitEnded,
 )
-from resplock.operations.transactions import keys_named_by, keys_read_by
+from resplock.operations.inspection import keys_named_by, keys_read_by
 from resplock.types import LockName
 from tests.unit.state import string_model
 

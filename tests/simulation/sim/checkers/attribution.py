@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from resplock.operations import Exec, KeepAlive, Operation, pack_sender, unpack_sender
-from resplock.operations.transactions import keys_read_by
+from resplock.operations.inspection import keys_read_by
 from resplock.state.components.records import Hold
 from resplock.state.table import LockTable
 from resplock.types import LockName

@@ -30,7 +30,7 @@ from resplock.operations import (
     Unblock,
     WaitEnded,
 )
-from resplock.operations.transactions import keys_read_by
+from resplock.operations.inspection import keys_read_by
 from resplock.state.table import LockTable
 from resplock.types import LockName
 from tests.simulation.sim.checkers.entry import AppliedEntry

@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Any
 from resplock import levels, limits
 from resplock import operations as ops
 from resplock.node.messages import MemoryLimit
-from resplock.operations.transactions import keys_read_by
+from resplock.operations.inspection import keys_read_by
 from resplock.script import script_sha1
 from resplock.state import large_writes, oom
 from resplock.state.components.memory import OUT_OF_MEMORY, reply_bytes
