@@ -20,6 +20,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Sequence
+from socket import socket
 from typing import Any, Final, TypeAlias, cast, final
 
 import structlog
@@ -77,7 +78,13 @@ Schedule: TypeAlias = "Callable[[Connection, list[list[bytes]]], int]"
 class Connection(asyncio.Protocol):
     """A client connection."""
 
-    def __init__(self, registry: Registry[Connection], engine: Engine, schedule: Schedule) -> None:
+    def __init__(
+        self,
+        registry: Registry[Connection],
+        engine: Engine,
+        schedule: Schedule,
+        accepted: socket | None,
+    ) -> None:
         self._registry = registry
         self._engine = engine
         self._schedule = schedule
@@ -98,7 +105,7 @@ class Connection(asyncio.Protocol):
         self.replies = ReplyOrder()
         self.output = Output(registry.errors)
         self.attachment = Attachment(engine)
-        self.endpoint = Endpoint(self.output, self.attachment)
+        self.endpoint = Endpoint(self.output, self.attachment, accepted)
         self.async_waits: AsyncWaits | None = None
         """The pending lock waits, after HELLO 3 ASYNCWAIT; otherwise None."""
         self.waits_in_flight = 0
@@ -219,7 +226,7 @@ class Connection(asyncio.Protocol):
         except ProtocolError as error:
             self.endpoint.reject(error)
             self.input.has_more = False
-        self.output.flush()
+        self.output.flush_unless_held()
         if self.is_closing:
             self._close_if_drained()
 

@@ -9,10 +9,11 @@ from __future__ import annotations
 import time
 from collections.abc import Callable
 from functools import partial
-from typing import Any, Final, TypeAlias, cast
+from typing import Any, Final, TypeAlias, cast, final
 
 from resplock.errors import CommandError
 from resplock.operations import (
+    QUERY_TYPES,
     Acquire,
     AcquireAll,
     BlockingPop,
@@ -48,6 +49,11 @@ NO_REPLY: Final = object()
 REPLIES_LATER: Final = object()
 """Returned by a handler that will reply through `Connection.reply_later` or a `Submission`."""
 
+_LOCAL: Final = Route.LOCAL
+_READ: Final = Route.READ
+_FAST: Final = Flag.FAST
+"""Module-level `Final` aliases, which the compiled build loads faster than enum attributes."""
+
 _SUBSCRIBER_COMMANDS = frozenset(
     {
         *("SUBSCRIBE", "UNSUBSCRIBE", "PSUBSCRIBE", "PUNSUBSCRIBE", "SSUBSCRIBE", "SUNSUBSCRIBE"),
@@ -61,6 +67,7 @@ def _not_started(_: Connection, __: LocalCall) -> Any:
     raise AssertionError("the handler for local commands is not set yet")
 
 
+@final
 class Dispatcher:
     """Dispatches the commands of all connections of one server."""
 
@@ -120,8 +127,8 @@ class Dispatcher:
                 # Redis would accept this key, but it is invalid here. EXEC must not run unguarded.
                 connection.session.watch_failed = True
             raise
-        if isinstance(bound, Query):
-            check_query(self._engine, command.name, bound)
+        if type(bound) in QUERY_TYPES:
+            check_query(self._engine, command.name, cast(Query, bound))
         connection.session.last = command
         return connection.login.access.admit(bound, self._engine.node)
 
@@ -129,28 +136,28 @@ class Dispatcher:
         self, connection: Connection, command: Command, argv: list[bytes], bound: BoundCommand
     ) -> None:
         """Route a bound command to the component that executes it."""
-        if isinstance(bound, LocalCall):
+        if type(bound) is LocalCall:
             self._run_locally(connection, bound)
-        elif command.route is Route.READ:
+        elif command.route is _READ:
             if command.is_batchable:
-                submission = connection.start_submission(Route.READ, commands=(bound,))
+                submission = connection.start_submission(_READ, commands=(bound,))
                 self._engine.submit_query(submission, cast(Query, bound))
             else:
                 # The reply may be a 1 MB page, so no other query of this client runs concurrently.
                 is_allowed = partial(_is_allowed, connection, command, argv)
                 self._slow_queue.add(connection, cast(Query, bound), is_allowed)
-        elif isinstance(bound, KeepAlive):
+        elif type(bound) is KeepAlive:
             is_allowed = partial(_is_allowed, connection, command, argv)
             self._keep_alive_queue.add(connection, bound, is_allowed)
-        elif isinstance(bound, FlushDb):
+        elif type(bound) is FlushDb:
             is_allowed = partial(_is_allowed, connection, command, argv)
             FlushJob(self._engine, connection.start_submission(), bound, is_allowed).start()
-        elif isinstance(bound, Publish):
+        elif type(bound) is Publish:
             request = PublishRequest(connection.start_submission(), bound, self._pubsub)
             self._engine.submit(request, [bound])
-        elif isinstance(bound, Watch):
+        elif type(bound) is Watch:
             transaction_commands.watch(connection, self._engine, bound)
-        elif isinstance(bound, Exec):
+        elif type(bound) is Exec:
             handle_local = partial(self._handle, self.handle_in_transaction, connection)
             transaction_commands.execute(connection, self._engine, handle_local)
         else:
@@ -219,7 +226,7 @@ class Dispatcher:
 
 def _is_timed(command: Command) -> bool:
     """Return whether a command is tracked in INFO commandstats."""
-    return command.route is Route.LOCAL and Flag.FAST not in command.flags
+    return command.route is _LOCAL and _FAST not in command.flags
 
 
 def _is_allowed(connection: Connection, command: Command, argv: list[bytes]) -> bool:

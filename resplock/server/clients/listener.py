@@ -21,13 +21,16 @@ import math
 import resource
 import socket
 from collections.abc import Callable, Coroutine
-from typing import Any, TypeAlias
+from functools import partial
+from typing import Any, Final, TypeAlias
 
 from resplock import limits
 from resplock.errors import ConfigError
 
 _ACCEPT_RETRY_S = 0.1
 _EXHAUSTED_ERRNOS = (errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM)
+_TCP_KEEPIDLE: Final[int] = vars(socket).get("TCP_KEEPIDLE") or vars(socket)["TCP_KEEPALIVE"]
+"""macOS has the second name for this option."""
 
 
 class Listener:
@@ -46,12 +49,13 @@ class Listener:
 
     async def open(
         self,
-        connect: Callable[[], asyncio.Protocol],
+        connect: Callable[[socket.socket], asyncio.Protocol],
         reject: Callable[[], bytes] = bytes,
         kept_free: int = limits.DESCRIPTORS_KEPT_FREE,
     ) -> None:
-        """Start listening, with `connect` as the protocol factory. Raises ConfigError.
+        """Start listening. Raises ConfigError.
 
+        connect: returns the protocol for an accepted socket.
         reject: called for a connection that is closed for lack of descriptors. Returns the bytes to send.
         kept_free: the number of descriptors that this port's connections must not use.
         """
@@ -93,7 +97,7 @@ class Listener:
 
     async def _attach(self, client: socket.socket) -> None:
         try:
-            await self._loop.connect_accepted_socket(self._connect, client)
+            await self._loop.connect_accepted_socket(partial(self._connect, client), client)
         except OSError:  # the client has already reset the connection
             client.close()
 
@@ -104,8 +108,11 @@ def _run_eagerly(coroutine: Coroutine[asyncio.Future[Any], None, None]) -> None:
     A task would start one event loop iteration later, which delays a new connection by a whole sync on a slow
     disk. Python 3.11 has no eager tasks.
     """
-    with contextlib.suppress(StopIteration):
-        coroutine.send(None).add_done_callback(lambda _: _run_eagerly(coroutine))
+    try:
+        future = coroutine.send(None)
+    except StopIteration:
+        return
+    future.add_done_callback(lambda _: _run_eagerly(coroutine))
 
 
 def _descriptors_end(kept_free: int) -> float:
@@ -209,26 +216,21 @@ def _bind_one(bound: socket.socket, address: Any) -> socket.socket:
     return bound
 
 
-def enable_keepalive(sock: Any, interval_s: int) -> None:
+def enable_keepalive(sock: socket.socket, interval_s: int) -> None:
     """Enable TCP keepalive, so that the kernel detects a dead peer.
 
     As in Redis (anetKeepAlive), the first probe is sent after `interval_s` of silence. The connection is
     dropped after three unanswered probes, or twice the interval in total. An interval of 0 does nothing.
     """
-    if not interval_s or sock.family not in (socket.AF_INET, socket.AF_INET6):
+    if not interval_s:
         return
-    options = {
-        "TCP_KEEPIDLE": interval_s,
-        "TCP_KEEPALIVE": interval_s,  # the same option on macOS
-        "TCP_KEEPINTVL": max(interval_s // 3, 1),
-        "TCP_KEEPCNT": 3,
-    }
-    # The client may already have disconnected, or the kernel may reject the interval as too long.
-    with contextlib.suppress(OSError):
+    try:
         sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
-        for option, value in options.items():
-            if hasattr(socket, option):
-                sock.setsockopt(socket.IPPROTO_TCP, getattr(socket, option), value)
+        sock.setsockopt(socket.IPPROTO_TCP, _TCP_KEEPIDLE, interval_s)
+        sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, max(interval_s // 3, 1))
+        sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPCNT, 3)
+    except OSError:
+        pass  # the client has already disconnected, or the kernel rejects the interval as too long
 
 
 def _listen_error(host: str, port: int, error: OSError, flag: str) -> ConfigError:

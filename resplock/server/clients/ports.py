@@ -35,7 +35,9 @@ class ClientPorts:
             handshakes = HandshakeThrottle(lambda: clients.free_capacity, clients.handshake_failed)
             self._handshakes = handshakes
             await self._for_tls.open(
-                lambda: TlsLayer(self._tls.current.clients, clients.connect(), handshakes),
+                lambda accepted: TlsLayer(
+                    self._tls.current.clients, clients.connect(accepted), handshakes
+                ),
                 partial(clients.reject_for_descriptors, is_tls=True),
             )
 

@@ -12,7 +12,7 @@ either), the remaining commands wait until all outstanding ones have replies.
 
 from __future__ import annotations
 
-from typing import Any, final
+from typing import Any, Final, final
 
 from resplock import limits
 from resplock.errors import CommandError
@@ -33,6 +33,9 @@ CACHE_INTERVAL = 17
 for clients that never repeat a command. The interval is odd so that two alternating commands, such as
 LOCK.ACQUIRE and LOCK.RELEASE, are both cached.
 """
+
+_READ: Final = Route.READ
+"""A module-level `Final` alias, which the compiled build loads faster than an enum attribute."""
 
 
 @final
@@ -192,7 +195,7 @@ def _may_propose(connection: Connection) -> bool:
 def _may_join_queries(connection: Connection, command: Command) -> bool:
     """Return whether a command is a cheap query that may start behind the outstanding commands."""
     return (
-        command.route is Route.READ
+        command.route is _READ
         and command.is_batchable
         and connection.replies.accepts_query
         and not connection.output.is_skipping

@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import socket
 import struct
-from collections.abc import Hashable
 from itertools import islice
 from typing import Any, Protocol
 
@@ -20,7 +19,7 @@ SOCKETS_MAX = 1_000
 """The maximum number of sockets per poll, which takes a few milliseconds. Later polls cover the rest."""
 
 
-class HasSocket(Hashable, Protocol):
+class HasSocket(Protocol):
     """A connection, whose socket is None once it is closed."""
 
     @property

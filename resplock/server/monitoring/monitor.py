@@ -42,7 +42,7 @@ class MonitoringServer:
         host = settings.metrics_host or settings.host
         monitor = cls(await bind(host, settings.metrics_port, flag="--metrics-port"))
         kept_free = limits.DESCRIPTORS_KEPT_FREE - limits.DESCRIPTORS_FOR_MONITORING
-        await monitor._listener.open(monitor._connections.connect, kept_free=kept_free)
+        await monitor._listener.open(lambda _: monitor._connections.connect(), kept_free=kept_free)
         return monitor
 
     def close(self) -> None:

@@ -18,7 +18,7 @@ from __future__ import annotations
 
 import enum
 from collections.abc import Callable
-from typing import NamedTuple, Protocol
+from typing import Final, NamedTuple, Protocol
 
 from resplock.errors import CommandError
 from resplock.node import Node
@@ -72,6 +72,9 @@ class _Stage(enum.Enum):
     DONE = enum.auto()
 
 
+_RESTRICTED_STAGES: Final = (_Stage.WAITING, _Stage.STATUS_ONLY)
+
+
 class StartupGate:
     """Tracks the startup phase in which the current users are unknown. Truthy while commands are
     restricted."""
@@ -94,7 +97,7 @@ class StartupGate:
         """Set by the server if there is such a file."""
 
     def __bool__(self) -> bool:
-        return self._stage in (_Stage.WAITING, _Stage.STATUS_ONLY)
+        return self._stage in _RESTRICTED_STAGES
 
     @property
     def is_waiting(self) -> bool:

@@ -219,6 +219,8 @@ class PubSub:
     def remove(self, subscriber: Subscriber) -> None:
         """End all subscriptions of a client."""
         own = self.of(subscriber)
+        if own is NO_SUBSCRIPTIONS:
+            return
         for channel in list(own.channels):
             self.unsubscribe(subscriber, channel)
         for channel in list(own.shard_channels):

@@ -7,6 +7,8 @@ disconnected, the lock is released and the element is put back.
 
 from __future__ import annotations
 
+from typing import cast, final
+
 from msgspec.structs import replace
 
 from resplock.errors import CommandError
@@ -23,10 +25,12 @@ from resplock.operations import (
     Operation,
     Result,
 )
+from resplock.operations.connection_bound import is_connection_bound
 from resplock.server.engine import Engine
 from resplock.types import LockName
 
 
+@final
 class Attachment:
     """A connection's identity in the log, and the operation that the connection is blocked on."""
 
@@ -70,9 +74,11 @@ class Attachment:
 
     def attach_step(self, step: Operation, close: Close) -> Operation:
         """Return a transaction step, attached if it requests an ONCLOSE hold. Raises BUSY."""
-        if not isinstance(step, Acquire | AcquireAll) or step.options is None:
+        if not is_connection_bound(step):  # a step never waits, so only ONCLOSE binds it
             return step
-        return self.attach(step, step.options, close) if step.options.on_close else step
+        acquire = cast("Acquire | AcquireAll", step)
+        assert acquire.options is not None
+        return self.attach(acquire, acquire.options, close)
 
     @property
     def waits_for_item(self) -> bool:

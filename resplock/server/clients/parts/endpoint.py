@@ -7,7 +7,8 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
-from typing import Any, Final, final
+from socket import socket
+from typing import Final, final
 
 from resplock.errors import ProtocolError
 from resplock.limits import LINGER_MS_MAX, OUTPUT_PAUSE_BYTES
@@ -25,7 +26,12 @@ _CLOSED: Final = ConnectionState.CLOSED
 class Endpoint:
     """One connection's transport and `ConnectionState`."""
 
-    def __init__(self, output: Output, attachment: Attachment) -> None:
+    def __init__(self, output: Output, attachment: Attachment, accepted: socket | None) -> None:
+        self.socket = accepted
+        """The socket, only for its options and statistics; None once it is closed.
+
+        uvloop's `get_extra_info("socket")` is a proxy that creates a socket object for every call.
+        """
         self._output = output
         self._attachment = attachment
         self._transport: asyncio.Transport | None = None
@@ -57,11 +63,6 @@ class Endpoint:
             transport.resume_reading()
         else:
             transport.pause_reading()
-
-    @property
-    def socket(self) -> Any:
-        """The socket, for querying kernel statistics; None once it is closed."""
-        return self._transport.get_extra_info("socket") if self._transport else None
 
     @property
     def file_descriptor(self) -> int:
@@ -145,7 +146,7 @@ class Endpoint:
 
     def on_lost(self) -> None:
         """Enter CLOSED, and release the transport, which the event loop has closed."""
-        self._transport = None
+        self._transport = self.socket = None
         self._output.close()
         if self._linger_timer is not None:
             self._linger_timer.cancel()

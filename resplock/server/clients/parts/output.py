@@ -2,7 +2,8 @@
 
 I/O layer, but uses a write callback instead of a socket. Results from the node are written as soon as they
 are delivered. Immediate replies are buffered, and the connection flushes them together when it has run all
-the input that it can, so they always precede later deliveries.
+the input that it can, so they always precede later deliveries. The exception is a pipelined transaction,
+whose OK and QUEUED replies share one write with EXEC's reply, as in Redis.
 
 CLIENT REPLY mutes replies, but not pub/sub messages.
 """
@@ -12,7 +13,7 @@ from __future__ import annotations
 import enum
 from collections.abc import Callable, Sequence
 from itertools import zip_longest
-from typing import Any, final
+from typing import Any, Final, final
 
 from resplock.errors import CommandError
 from resplock.limits import OUTPUT_PAUSE_BYTES
@@ -28,6 +29,8 @@ from resplock.resp.replies import (
 )
 from resplock.resp.values import ErrorValue
 from resplock.server.reporting.error_counts import ErrorCounts
+
+_ACKNOWLEDGMENTS: Final = (b"+QUEUED\r\n", b"+OK\r\n")
 
 
 class Skip(enum.Enum):
@@ -69,6 +72,8 @@ class Output:
         self.errors = errors
         self._write: Callable[[bytes], object] = _discard
         self._buffered: list[bytes] = []
+        self._is_held = False
+        """Whether the buffered replies wait for the next delivery."""
         self._encoders_by_protocol = errors.encoders
         self._encoders = errors.encoders[2]
         self._pipeline_encoders = PIPELINE_ENCODERS[2]
@@ -97,9 +102,14 @@ class Output:
         limits_exceeded = errors.limits_exceeded
         if len(results) == 1:
             result = results[0]
-            self._write(encoders[type(result)](result))
+            data = encoders[type(result)](result)
         else:
-            self._write(encode_results(results, encoders, self._pipeline_encoders))
+            data = encode_results(results, encoders, self._pipeline_encoders)
+        if self._is_held:
+            self._buffered.append(data)
+            self.flush()
+        else:
+            self._write(data)
         if errors.limits_exceeded != limits_exceeded:
             for each, command in zip_longest(results, commands):
                 errors.unsupported.record_limit(_encode_if_error(each), command)
@@ -124,8 +134,18 @@ class Output:
         """Encode a result for a push message, which CLIENT REPLY does not mute."""
         return self._encoders_by_protocol[self.protocol][type(result)](result)
 
+    def hold_acknowledgments(self) -> None:
+        """Keep the buffered replies until the next delivery, if all are OK or QUEUED. This saves a write."""
+        self._is_held = all(reply in _ACKNOWLEDGMENTS for reply in self._buffered)
+
+    def flush_unless_held(self) -> None:
+        """Flush the buffered replies, unless they wait for the next delivery."""
+        if not self._is_held:
+            self.flush()
+
     def flush(self) -> None:
         """Flush the buffered replies."""
+        self._is_held = False
         if self._buffered:
             self._write(b"".join(self._buffered))
             self._buffered.clear()

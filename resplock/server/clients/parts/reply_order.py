@@ -18,7 +18,8 @@ READ_BATCH_MAX = 16
 """The most queries that a connection has outstanding. Each reply can be about 15 KB."""
 
 _LOG: Final = Route.LOG
-"""A module-level `Final` alias, which the compiled build loads faster than an enum attribute."""
+_READ: Final = Route.READ
+"""Module-level `Final` aliases, which the compiled build loads faster than enum attributes."""
 
 
 @final
@@ -68,9 +69,7 @@ class ReplyOrder:
     @property
     def accepts_query(self) -> bool:
         """Whether a cheap query may start behind the outstanding commands."""
-        return not self.outstanding or (
-            self._route is Route.READ and self.outstanding < READ_BATCH_MAX
-        )
+        return not self.outstanding or (self._route is _READ and self.outstanding < READ_BATCH_MAX)
 
     @property
     def is_blocked(self) -> bool:

@@ -21,6 +21,10 @@ from tests.unit.server.peers.nodes import eventually, on_uvloop
 HOST = "127.0.0.1"
 
 
+def ignore(_: socket.socket) -> asyncio.Protocol:
+    return asyncio.Protocol()
+
+
 @contextlib.asynccontextmanager
 async def bound(
     port: int = 0, host: str = HOST, new_socket: SocketFactory = socket.socket
@@ -36,7 +40,7 @@ async def bound(
 async def test_connections_are_refused_before_open_and_after_close() -> None:
     clients: list[asyncio.Protocol] = []
 
-    def connect() -> asyncio.Protocol:
+    def connect(_: socket.socket) -> asyncio.Protocol:
         clients.append(asyncio.Protocol())
         return clients[-1]
 
@@ -64,7 +68,7 @@ async def test_new_connections_are_read_in_the_iteration_after_their_accept() ->
             read_in.append(iteration)
 
     async with bound() as listener:
-        await listener.open(Reader)
+        await listener.open(lambda _: Reader())
         with contextlib.ExitStack() as stack:
             for _ in range(limits.ACCEPTED_PER_TURN):
                 stack.enter_context(socket.create_connection((HOST, listener.port))).send(b"x")
@@ -84,7 +88,7 @@ async def test_listen_backlog_is_capped_by_somaxconn() -> None:
         return made[-1]
 
     async with bound(new_socket=new_socket) as listener:
-        await listener.open(asyncio.Protocol)
+        await listener.open(ignore)
         assert queue_length_max(made[0]) == min(somaxconn(), limits.LISTEN_BACKLOG)
 
 
@@ -101,7 +105,7 @@ def queue_length_max(listening: socket.socket) -> int:
 @on_uvloop
 async def test_binding_port_in_use_raises_config_error() -> None:
     async with bound() as first:
-        await first.open(asyncio.Protocol)
+        await first.open(ignore)
         with pytest.raises(ConfigError, match=f"cannot listen on {HOST}:{first.port}: .*--port"):
             await bind(HOST, first.port)
 
@@ -110,9 +114,9 @@ async def test_binding_port_in_use_raises_config_error() -> None:
 @on_uvloop
 async def test_second_listener_to_open_same_port_raises_config_error() -> None:
     async with bound() as first, bound(first.port) as second:
-        await second.open(asyncio.Protocol)
+        await second.open(ignore)
         with pytest.raises(ConfigError, match="choose a different --port"):
-            await first.open(asyncio.Protocol)
+            await first.open(ignore)
 
 
 @pytest.mark.parametrize(
@@ -130,7 +134,7 @@ def test_host_setting_selects_ipv4_and_ipv6_addresses(host: str, reached: set[st
     async def check() -> None:
         found = set()
         async with bound(host=host) as listener:
-            await listener.open(asyncio.Protocol)
+            await listener.open(ignore)
             for address in ("127.0.0.1", "::1"):
                 with contextlib.suppress(ConnectionRefusedError):
                     _, writer = await asyncio.open_connection(address, listener.port)
@@ -144,7 +148,7 @@ def test_host_setting_selects_ipv4_and_ipv6_addresses(host: str, reached: set[st
 @on_uvloop
 async def test_port_in_use_on_one_address_of_host_is_rejected() -> None:
     async with bound(host="::1") as other:
-        await other.open(asyncio.Protocol)
+        await other.open(ignore)
         with pytest.raises(ConfigError, match="choose a different --port"):
             await bind("localhost", other.port)
 

@@ -153,9 +153,9 @@ def test_admitted_client_gets_tcp_keepalive() -> None:
     asker = server.connect()
     assert ask(server, asker, b"CONFIG", b"SET", b"tcp-keepalive", b"60") == [b"OK"]
     assert ask(server, asker, b"CONFIG", b"GET", b"tcp-keepalive") == [[b"tcp-keepalive", b"60"]]
-    connection = server.clients.connect()
     with socket.socket() as connected:
-        transport = FakeTransport(server.loop, connection, ("127.0.0.1", 1), None, connected)
+        connection = server.clients.connect(connected)
+        transport = FakeTransport(server.loop, connection, ("127.0.0.1", 1), None)
         assert server.clients.admit(connection, cast(asyncio.Transport, transport)) is None
         assert connected.getsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE)
         assert connected.getsockopt(socket.IPPROTO_TCP, TCP_KEEPIDLE) == 60

@@ -370,3 +370,35 @@ def test_script_with_empty_key_does_not_fail_other_commands() -> None:
         client.send(array(*words))
         server.settle()
     assert b"*2\r\n+OK\r\n:7\r\n" in client.received
+
+
+# --- one write for a pipelined transaction ---------------------------------------------------------
+
+
+def test_acknowledgments_of_pipelined_transaction_are_sent_with_its_result() -> None:
+    server = FakeServer()
+    client = server.connect()
+    client.send(b"MULTI\r\nSET a 1\r\nEXEC\r\nPING\r\n")
+    server.loop.run()
+    assert client.received == b""
+    server.settle()
+    assert client.received == b"+OK\r\n+QUEUED\r\n*1\r\n+OK\r\n+PONG\r\n"
+
+
+def test_other_replies_do_not_wait_for_pipelined_transaction() -> None:
+    server = FakeServer()
+    client = server.connect()
+    client.send(b"PING\r\nMULTI\r\nSET a 1\r\nEXEC\r\n")
+    assert client.received == b"+PONG\r\n+OK\r\n+QUEUED\r\n"
+
+
+def test_held_acknowledgments_precede_push_message_and_close() -> None:
+    server = FakeServer()
+    pushed, closed = server.connect(), server.connect()
+    for client in (pushed, closed):
+        client.send(b"MULTI\r\nSET a 1\r\nEXEC\r\n")
+    pushed.connection.push(b">1\r\n+news\r\n")
+    closed.connection.close()
+    server.settle()
+    assert pushed.received == b"+OK\r\n+QUEUED\r\n>1\r\n+news\r\n*1\r\n+OK\r\n"
+    assert closed.received == b"+OK\r\n+QUEUED\r\n"
