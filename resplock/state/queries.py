@@ -6,7 +6,8 @@ replicated clock, and is at least the state machine's clock. It is used only to 
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, assert_never
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Any, Final, get_args
 
 from resplock import operations as ops
 from resplock.state.components import backoff
@@ -24,69 +25,31 @@ if TYPE_CHECKING:
 
 def evaluate(table: LockTable, query: ops.Query, now_ms: int) -> ops.Answer:
     """Evaluate one query. Raises CommandError if a cursor is invalid or the reply is too large."""
-    match query:
-        case ops.GetLock():
-            lock = table.locks.get(query.name)
-            # A lock that has only a lock-delay or cooldown holds is reported as free.
-            if lock is None or not (lock.holds or lock.has_waiters):
-                return None
-            return lock_info(
-                table,
-                query.name,
-                lock,
-                now_ms,
-                waiters=query.waiters,
-                hides_addresses=query.hides_addresses,
-            )
-        case ops.CheckFencingToken():
-            # If the token belongs to a lost hold, the lock history records the check. It names no owner.
-            table.record_use(query.name, b"", query.version, "check", now_ms + table.unix_offset_ms)
-            return int(_is_current_token(table, query))
-        case ops.GetBackoff():
-            return ops.BackoffResult(_backoff_advice(table, query.name, now_ms))
-        case ops.ListLocks():
-            return lock_list.list_locks(table, query, now_ms)
-        case ops.GetStats():
-            return _stats(table)
-        case ops.DbSize():
-            return table.locks_by_db[query.db]
-        case _:
-            return _evaluate_redis(table, query, now_ms)
+    return HANDLERS[type(query)](table, query, now_ms)
 
 
-def _evaluate_redis(table: LockTable, query: ops.RedisQuery, now_ms: int) -> ops.Answer:
-    """Evaluate a standard Redis read command."""
-    if isinstance(query, ops.HasElements) and query.kind == "hash":
+def _get_lock(table: LockTable, query: ops.GetLock, now_ms: int) -> ops.LockInfo | None:
+    name = query.name
+    lock = table.locks.get(name)
+    # A lock that has only a lock-delay or cooldown holds is reported as free.
+    if lock is None or not (lock.holds or lock.has_waiters):
+        return None
+    return lock_info(
+        table, name, lock, now_ms, waiters=query.waiters, hides_addresses=query.hides_addresses
+    )
+
+
+def _check_token(table: LockTable, query: ops.CheckFencingToken, now_ms: int) -> int:
+    # If the token belongs to a lost hold, the lock history records the check. It names no owner.
+    table.record_use(query.name, b"", query.version, "check", now_ms + table.unix_offset_ms)
+    return int(_is_current_token(table, query))
+
+
+def _read_collection(table: LockTable, query: ops.CollectionQuery, now_ms: int) -> ops.Answer:
+    if type(query) is ops.HasElements and query.kind == "hash":
         # HEXISTS is how Redisson checks that it still holds a lock. A script's HEXISTS does not come here.
         table.record_use(query.name, query.elements[0], 0, "check", now_ms + table.unix_offset_ms)
-    if isinstance(query, ops.CollectionQuery):
-        return data_types.QUERY_HANDLERS[type(query)](table, query)
-    match query:
-        case (
-            ops.GetString()
-            | ops.StrLen()
-            | ops.GetType()
-            | ops.GetTtl()
-            | ops.Exists()
-            | ops.GetRange()
-            | ops.MGet()
-            | ops.Dump()
-        ):
-            return key_reads.read(table, query, now_ms)
-        case ops.Keys():
-            return keyspace.list_keys(table, query)
-        case ops.Scan():
-            return keyspace.scan(table, query)
-        case ops.RandomKey():
-            return keyspace.randomkey(table, query)
-        case ops.ObjectInfo():
-            return keyspace.object_info(table, query, now_ms)
-        case ops.Lcs():
-            return lcs.lcs(table, query)
-        case ops.ScriptExists() | ops.FunctionList() | ops.FunctionStats() | ops.FunctionDump():
-            return scripts.evaluate_query(table, query)
-        case _:
-            assert_never(query)
+    return data_types.QUERY_HANDLERS[type(query)](table, query)
 
 
 def _is_current_token(table: LockTable, query: ops.CheckFencingToken) -> bool:
@@ -122,3 +85,26 @@ def _stats(table: LockTable) -> ops.Stats:
         clock_ms=table.clock_ms,
         **{name: count for name, count in counters.items() if name in ops.Stats.__struct_fields__},
     )
+
+
+HANDLERS: Final[dict[type, Callable[[LockTable, Any, int], ops.Answer]]] = {
+    ops.GetLock: _get_lock,
+    ops.CheckFencingToken: _check_token,
+    ops.GetBackoff: lambda table, query, now_ms: ops.BackoffResult(
+        _backoff_advice(table, query.name, now_ms)
+    ),
+    ops.ListLocks: lock_list.list_locks,
+    ops.GetStats: lambda table, _query, _now_ms: _stats(table),
+    ops.DbSize: lambda table, query, _: table.locks_by_db[query.db],
+    ops.Keys: lambda table, query, _: keyspace.list_keys(table, query),
+    ops.Scan: lambda table, query, _: keyspace.scan(table, query),
+    ops.RandomKey: lambda table, query, _: keyspace.randomkey(table, query),
+    ops.ObjectInfo: keyspace.object_info,
+    ops.Lcs: lambda table, query, _: lcs.lcs(table, query),
+    **dict.fromkeys(get_args(key_reads.KeyRead), key_reads.read),
+    **dict.fromkeys(get_args(ops.CollectionQuery), _read_collection),
+    **dict.fromkeys(
+        get_args(ops.ScriptQuery), lambda table, query, _: scripts.evaluate_query(table, query)
+    ),
+}
+"""The handler of each type of query. A `match` statement would test up to 40 classes, one by one."""

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from typing import get_args
 
-from resplock.operations import LoggedQuery, Operation
+from resplock.operations import LoggedQuery, Operation, Query
+from resplock.state import queries
 from tests.unit.state.harness import new_table
 
 
@@ -12,3 +13,7 @@ def test_every_operation_has_a_handler() -> None:
     handled = {LoggedQuery, *new_table().handlers}
     missing = {kind.__name__ for kind in set(get_args(Operation)) - handled}
     assert not missing, "add them in resplock/state/table.py, to LockTable.handlers"
+
+
+def test_every_query_has_a_handler() -> None:
+    assert set(queries.HANDLERS) == set(get_args(Query))
