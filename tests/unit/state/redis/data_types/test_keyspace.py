@@ -22,6 +22,7 @@ from resplock.operations import (
     Granted,
     KeyPage,
     Keys,
+    LoggedQuery,
     MSet,
     Number,
     ObjectInfo,
@@ -34,7 +35,8 @@ from resplock.operations import (
 )
 from resplock.state import queries
 from resplock.state.components import sorted_slots
-from resplock.types import LockName, lock_name
+from resplock.state.components.sorted_slots import position_of
+from resplock.types import LockName, hash_slot, lock_name
 from tests.unit.state.harness import new_table
 from tests.unit.state.large_slots import index_small_slots
 
@@ -221,6 +223,21 @@ def test_colliding_keys_share_a_page_when_patched(monkeypatch: pytest.MonkeyPatc
     monkeypatch.setattr(sorted_slots, "position_of", lambda name: int(name[4:]) % 3)
     space = Keyspace(*many(30, b"{t}"))
     assert sorted(map(len, space.pages(count=1))) == [10, 10, 10]
+
+
+@pytest.mark.parametrize("pattern", [b"*", b"*1*"])
+@pytest.mark.parametrize("count", [1, 5, 12, 1000])
+def test_logged_scan_has_same_pages_in_order_of_positions(count: int, pattern: bytes) -> None:
+    space = Keyspace(*[key for tag in many(8) for key in many(12, b"{%b}" % tag)])
+    query = Scan(0, pattern=pattern, count=count)
+    while True:
+        read, logged = space.ask(query), space.apply(LoggedQuery(query))
+        assert read.cursor == logged.cursor
+        order = sorted(read.names, key=lambda name: (hash_slot(name), position_of(name)))
+        assert list(logged.names) == order
+        if not read.cursor:
+            break
+        query = Scan(0, read.cursor, pattern=pattern, count=count)
 
 
 def test_scan_tolerates_arbitrary_cursor() -> None:
