@@ -22,6 +22,8 @@ from resplock.state.containers.rows import HashIndex, Links, Row, RowQueue
 _encode_into: Final = msgspec.msgpack.Encoder().encode_into
 unpack_reply: Final = msgspec.msgpack.Decoder(CachedReply).decode
 
+_NEW_ROWS: Final = array("I", [0] * 64)
+"""The arrays grow by this much. Growing all nine by single rows took 20% of the time to cache a reply."""
 _UNQUEUED_REPLIES_MAX = 4
 """The most replies that a user has without a queue of its own, which takes as much memory as a reply."""
 
@@ -56,9 +58,10 @@ class ReplyRows:
         else:
             row = len(self._packed)
             self._packed.append(b"")
-            self.sizes.append(0)
-            for links in self._links:
-                links.add_row()
+            if row == len(self.sizes):
+                self.sizes.extend(_NEW_ROWS)
+                for links in self._links:
+                    links.add_rows(_NEW_ROWS)
         self.put(row, cached)
         self.by_age.append(row)
         return row

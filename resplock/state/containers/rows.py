@@ -30,10 +30,10 @@ class Links:
         self.previous: array[Row] = array("I", [0])
         self.next: array[Row] = array("I", [0])
 
-    def add_row(self) -> None:
-        """Make room for the next higher row number."""
-        self.previous.append(0)
-        self.next.append(0)
+    def add_rows(self, zeros: array[Row]) -> None:
+        """Make room for as many further rows as `zeros` has items."""
+        self.previous.extend(zeros)
+        self.next.extend(zeros)
 
 
 class RowQueue:

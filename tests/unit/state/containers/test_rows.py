@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import random
+from array import array
 
 import pytest
 
@@ -13,8 +14,7 @@ ROWS = range(1, 300)
 
 def new_links():
     links = Links()
-    for _ in ROWS:
-        links.add_row()
+    links.add_rows(array("I", [0] * len(ROWS)))
     return links
 
 
