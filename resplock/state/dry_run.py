@@ -35,6 +35,7 @@ from resplock.state.components.script_cache import ScriptCache
 from resplock.state.components.totals import Totals
 from resplock.state.containers.multimap import ClientMultiMap, MultiMap
 from resplock.state.containers.slotmap import SlotMap
+from resplock.state.locks.grants import NO_OPTIONS, is_free_for
 from resplock.state.store import Slot
 from resplock.state.table import LockTable
 from resplock.state.undo import Savepoint
@@ -54,17 +55,19 @@ def is_likely_rejected(table: LockTable, operation: Operation) -> bool:
     if kind is Acquire or kind is AcquireExtended:
         operation = cast(Acquire, operation)
         lock = table.locks.get(operation.name)
-        if lock is None:
+        if lock is None or not _is_try(operation):
             return False
-        # A lock with `extra` has waiters, options or shared holds. Only a dry run can tell whether it is
-        # free.
-        return lock.extra is not None or lock.holds[0].owner != operation.owner
+        if lock.extra is None:
+            return lock.holds[0].owner != operation.owner
+        return not is_free_for(table, operation.name, operation.options or NO_OPTIONS)
     if kind is SetString:
         operation = cast(SetString, operation)
         return operation.condition == "NX" and table.locks.get(operation.name) is not None
     if kind is AcquireAll:
         operation = cast(AcquireAll, operation)
-        return any(table.locks.get(name) is not None for name in operation.names)
+        return _is_try(operation) and any(
+            table.locks.get(name) is not None for name in operation.names
+        )
     if kind is Eval:
         return _is_likely_read_only(table, cast(Eval, operation))
     return False
@@ -82,16 +85,21 @@ def _is_likely_read_only(table: LockTable, script: Eval) -> bool:
 
 
 def is_dry_run_candidate(operation: Operation) -> bool:
-    """Return whether an operation is eligible for a dry run: it neither queues nor has a REQUEST ID."""
-    if isinstance(operation, Acquire | AcquireAll):
-        options = operation.options
-        # Both forms add a waiter: WAIT, and LOCK.ENQUEUE, which queues without blocking.
-        if options is not None and (options.wait_ms or not options.blocking):
-            return False
-        return not operation.request
+    """Return whether an operation is eligible for a dry run."""
+    if isinstance(operation, (Acquire, AcquireAll)):
+        return _is_try(operation)
     if isinstance(operation, SetString):
         return operation.condition == "NX"
     return isinstance(operation, Eval)
+
+
+def _is_try(operation: Acquire | AcquireAll) -> bool:
+    """Return whether an acquire changes nothing if it is rejected: it neither queues nor has a REQUEST ID."""
+    if operation.request:
+        return False
+    options = operation.options
+    # Both forms add a waiter: WAIT, and LOCK.ENQUEUE, which queues without blocking.
+    return options is None or (options.blocking and not options.wait_ms)
 
 
 class ScratchLocks(SlotMap[Lock]):
@@ -214,7 +222,7 @@ class ReadOnlyQueues(WaitQueues):
     def front(self, name: LockName) -> QueueEntry | None:
         return self._inner.front(name)
 
-    def find_waiter(self, names: Sequence[LockName], owner: bytes) -> QueueEntry | None:
+    def find_waiter(self, names: tuple[LockName, ...], owner: bytes) -> QueueEntry | None:
         return self._inner.find_waiter(names, owner)
 
     def position(self, name: LockName, waiter: QueueEntry) -> int:

@@ -38,6 +38,7 @@ from resplock.operations import (
 from resplock.state.components.backoff import MeanHoldTimes
 from resplock.state.components.blocked_pops import BlockedPops
 from resplock.state.components.collections import Collections
+from resplock.state.components.deadlines import earlier_deadline
 from resplock.state.components.hold_index import (
     HoldIndex,
     earliest_end_ms,
@@ -45,6 +46,14 @@ from resplock.state.components.hold_index import (
     without_shared_blocks,
 )
 from resplock.state.components.libraries import Libraries
+from resplock.state.components.lock_updates import (
+    with_indexes,
+    with_reissued_hold,
+    with_replaced_hold,
+    with_waiters_flag,
+    without_holds,
+    without_repeatable_release,
+)
 from resplock.state.components.memory import (
     HOLD_OVERHEAD,
     KEY_OVERHEAD,
@@ -66,13 +75,6 @@ from resplock.state.components.records import (
     Mode,
     QueueEntry,
     SnapshotHeader,
-    earlier_deadline,
-    with_indexes,
-    with_reissued_hold,
-    with_replaced_hold,
-    with_waiters_flag,
-    without_holds,
-    without_repeatable_release,
 )
 from resplock.state.components.reply_cache import ReplyCache, connection_key
 from resplock.state.components.script_cache import ScriptCache
@@ -245,7 +247,7 @@ class Store:
         """Return the `CachedReply.connection` for a request from this sender."""
         return 0 if self.legacy.evicts_oldest_reply else connection_key(sender)
 
-    def is_request_queued(self, owner: bytes, request: bytes, names: Sequence[LockName]) -> bool:
+    def is_request_queued(self, owner: bytes, request: bytes, names: tuple[LockName, ...]) -> bool:
         """Return whether a REQUEST ID belongs to a waiter for any of these locks.
 
         Only the end of that wait may then cache a reply.

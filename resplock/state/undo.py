@@ -13,7 +13,7 @@ elements. The only exception is that newly cached scripts stay cached.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING, TypeAlias
 
 from resplock.operations import Answer
@@ -75,7 +75,7 @@ class BufferedReplyCache(ReplyCache):
         self.overwritten: list[CachedReply] = []
         """The replies that `update` has replaced, in order."""
 
-    def get(self, owner: bytes, request: bytes, names: Sequence[LockName]) -> CachedReply | None:
+    def get(self, owner: bytes, request: bytes, names: tuple[LockName, ...]) -> CachedReply | None:
         oldest: CachedReply | None = None
         for name in self.inner.scope(names):
             key = self._first_keys.get((owner, request, name))
@@ -90,7 +90,7 @@ class BufferedReplyCache(ReplyCache):
         self,
         owner: bytes,
         request: bytes,
-        names: Sequence[LockName],
+        names: tuple[LockName, ...],
         outcome: Answer,
         *,
         index: int,
@@ -109,7 +109,7 @@ class BufferedReplyCache(ReplyCache):
             timestamp_ms,
             names[0],
             outcome,
-            tuple(names[1:]),
+            names[1:],
             self.next_sequence(index),
             is_revocable,
             connection,

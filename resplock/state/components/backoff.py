@@ -22,10 +22,10 @@ FREE_LOCK_ADVICE = BackoffAdvice(retry_after_ms=0)
 
 _WEIGHT_SHIFT: Final = 3
 """The weight of a new sample in the moving average is 1/2^3."""
-_INITIAL_MEAN_US = 50_000
+_INITIAL_MEAN_US: Final = 50_000
 """The mean hold time to assume before the first release."""
-_BACKOFF_CAP_MIN_MS = 1_000
-_BACKOFF_CAP_MAX_MS = 60_000
+_BACKOFF_CAP_MIN_MS: Final = 1_000
+_BACKOFF_CAP_MAX_MS: Final = 60_000
 
 
 class MeanHoldTimes:
@@ -98,9 +98,10 @@ class MeanHoldTimes:
         # Only a lock-delay or a cooldown hold is in the way, and its end is known.
         if not lock.holds and lock.cooldown_ends_ms:
             first_ms = lock.cooldown_ends_ms - timestamp_ms
-        elif lock.next_deadline_ms:
-            first_ms = min(mean_ms, lock.next_deadline_ms - timestamp_ms)
-        return max(first_ms + mean_ms * ahead // max(lock.limit, 1), 1)
+        elif deadline_ms := lock.next_deadline_ms:
+            first_ms = min(mean_ms, deadline_ms - timestamp_ms)
+        queue_ms = mean_ms * ahead // max(lock.limit, 1) if ahead else 0
+        return max(first_ms + queue_ms, 1)
 
     def advice(
         self, name: LockName, lock: Lock, ahead: int, timestamp_ms: int, left_ms: int = 0

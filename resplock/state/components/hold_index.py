@@ -23,15 +23,13 @@ from itertools import chain
 from operator import attrgetter
 from typing import Any, Final, Generic, Protocol, TypeVar, final
 
-import msgspec
-
 from resplock import limits
 
 _NEVER: Final = 1 << 64
 """The end time of a hold that does not expire. It sorts after all others."""
 _REBUILD_DIVISOR: Final = 8
 """Adding or removing more than 1/8 of the holds rebuilds the index, which is faster than single updates."""
-_version_of = attrgetter("version")
+_version_of: Final = attrgetter("version")
 
 
 class Indexable(Protocol):
@@ -54,16 +52,20 @@ class Indexable(Protocol):
 Item = TypeVar("Item", bound=Indexable)
 
 
-class _Block(msgspec.Struct, Generic[Item], frozen=True, gc=False):
+@final
+class _Block(Generic[Item]):
     """Consecutive holds, with the key and the end time of each. The lists are never modified."""
 
-    holds: list[Item]
-    keys: list[int]
-    ends_ms: list[int]
+    __slots__ = ("ends_ms", "holds", "keys")
+
+    def __init__(self, holds: list[Item], keys: list[int], ends_ms: list[int]) -> None:
+        self.holds = holds
+        self.keys = keys
+        self.ends_ms = ends_ms
 
 
 @final
-class HoldIndex(Sequence[Item]):
+class HoldIndex(Sequence[Item]):  # noqa: PLW1641 - `__eq__` alone makes it unhashable
     """A sequence of holds, indexed by owner and by end time.
 
     Each hold has an integer key that is stable until the index is rebuilt. Private mutating methods are
@@ -94,9 +96,19 @@ class HoldIndex(Sequence[Item]):
     memory_bytes: int
     """The total estimated size of the holds."""
 
-    def __init__(self, holds: Iterable[Item]) -> None:
-        """Build an index of `holds`, which must not be empty."""
-        self._build(list(holds))
+    def __init__(self, holds: Sequence[Item]) -> None:
+        """Build an index of `holds`, which must not be empty, or copy another index."""
+        if type(holds) is not HoldIndex:
+            self._build(list(holds))
+            return
+        self._blocks = holds._blocks.copy()
+        self._ends_ms = holds._ends_ms.copy()
+        self._count = holds._count
+        # The rest is shared: updates replace these containers instead of modifying them.
+        self._starts = holds._starts
+        self._shards = holds._shards
+        self.permits_by_kind = holds.permits_by_kind
+        self.memory_bytes = holds.memory_bytes
 
     def _build(self, holds: list[Item]) -> None:
         size = limits.HOLDS_PER_BLOCK
@@ -134,11 +146,9 @@ class HoldIndex(Sequence[Item]):
         return self._blocks[0].holds[0] if position == 0 else tuple(self)[position]
 
     def __eq__(self, other: object) -> bool:
-        if not isinstance(other, tuple | HoldIndex):
+        if not isinstance(other, (tuple, HoldIndex)):
             return NotImplemented
         return self._count == len(other) and tuple(self) == tuple(other)
-
-    __hash__ = None  # type: ignore[assignment]
 
     def __repr__(self) -> str:
         return f"HoldIndex({tuple(self)!r})"
@@ -171,18 +181,6 @@ class HoldIndex(Sequence[Item]):
 
     # --- updating --------------------------------------------------------------------------------
 
-    def _copy(self) -> HoldIndex[Item]:
-        copy: HoldIndex[Item] = object.__new__(HoldIndex)
-        copy._blocks = self._blocks.copy()
-        copy._ends_ms = self._ends_ms.copy()
-        copy._count = self._count
-        # The rest is shared: updates replace these containers instead of modifying them.
-        copy._starts = self._starts
-        copy._shards = self._shards
-        copy.permits_by_kind = self.permits_by_kind
-        copy.memory_bytes = self.memory_bytes
-        return copy
-
     def _replace(self, key: int, hold: Item) -> None:
         block_index = bisect_right(self._starts, key) - 1
         block = self._blocks[block_index]
@@ -197,7 +195,7 @@ class HoldIndex(Sequence[Item]):
             self.memory_bytes += hold.memory_bytes - old.memory_bytes
         # If the old hold had the block's earliest end time, that minimum must be recomputed.
         if block.ends_ms[position] == self._ends_ms[block_index]:
-            self._ends_ms[block_index] = min(ends_ms)
+            self._ends_ms[block_index] = _minimum(ends_ms)
         elif ends_ms[position] < self._ends_ms[block_index]:
             self._ends_ms[block_index] = ends_ms[position]
 
@@ -228,7 +226,7 @@ class HoldIndex(Sequence[Item]):
         if holds:
             self._blocks[block_index] = _Block(holds, keys, ends_ms)
             if block.ends_ms[position] == self._ends_ms[block_index]:
-                self._ends_ms[block_index] = min(ends_ms)
+                self._ends_ms[block_index] = _minimum(ends_ms)
         else:
             del self._blocks[block_index], self._ends_ms[block_index]
             self._starts = self._starts[:block_index] + self._starts[block_index + 1 :]
@@ -275,7 +273,7 @@ class HoldIndex(Sequence[Item]):
         """
         left = self._count - len(keys)
         if 2 * left >= limits.HOLDS_INDEXED_MIN and len(keys) <= 1 + left // _REBUILD_DIVISOR:
-            copy = self._copy()
+            copy = HoldIndex(self)
             for key in keys:
                 copy._remove(key)
             return copy
@@ -311,6 +309,14 @@ class HoldIndex(Sequence[Item]):
         assert self.memory_bytes == _sum_bytes(list(self)), "size of the holds is incorrect"
 
 
+def _minimum(ends_ms: list[int]) -> int:
+    """Return `min(ends_ms)`. Compiled, this loop compares machine integers, which `min` cannot."""
+    least = ends_ms[0]
+    for end_ms in ends_ms:
+        least = min(least, end_ms)
+    return least
+
+
 def _sum_bytes(holds: Sequence[Item]) -> int:
     total = 0
     for hold in holds:
@@ -342,17 +348,21 @@ def lookup(holds: Sequence[Item], lookup_key: bytes) -> list[Item]:
 def find_version(holds: Sequence[Item], version: int) -> Item | None:
     """Return the hold with this fencing token, or None. Not for cooldown holds, which are unsorted."""
     if type(holds) is HoldIndex:
-        block_index = bisect_right(holds._blocks, version, key=lambda block: block.holds[0].version)
+        block_index = bisect_right(holds._blocks, version, key=_first_version)
         holds = holds._blocks[max(block_index - 1, 0)].holds
-    position = bisect_left(holds, version, key=_version_of)
+    position = bisect_left(holds, version, key=_version_of) if len(holds) > 1 else 0
     return holds[position] if position < len(holds) and holds[position].version == version else None
+
+
+def _first_version(block: _Block[Item]) -> int:
+    return block.holds[0].version
 
 
 def earliest_end_ms(holds: Sequence[Item]) -> int:
     """Return the earliest end time of these holds; 0 if none expires."""
     first_ms = _NEVER
     if type(holds) is HoldIndex:
-        first_ms = min(holds._ends_ms)
+        first_ms = _minimum(holds._ends_ms)
     else:
         for hold in holds:
             if 0 < (end_ms := hold.ends_ms) < first_ms:
@@ -398,7 +408,7 @@ def appended(holds: Sequence[Item], added: Sequence[Item]) -> Sequence[Item]:
     """Return the holds followed by `added`."""
     if type(holds) is not HoldIndex or len(added) > 1 + len(holds) // _REBUILD_DIVISOR:
         return indexed((*holds, *added))
-    copy = holds._copy()
+    copy = HoldIndex(holds)
     for hold in added:
         copy._append(hold)
     return copy
@@ -407,7 +417,7 @@ def appended(holds: Sequence[Item], added: Sequence[Item]) -> Sequence[Item]:
 def replaced(holds: Sequence[Item], old: Item, new: Item) -> Sequence[Item]:
     """Return the holds with `new` in place of `old`. Both must have the same permits and kind."""
     if type(holds) is HoldIndex:
-        copy = holds._copy()
+        copy = HoldIndex(holds)
         copy._replace(holds._key_of(old), new)
         return copy
     position = holds.index(old)

@@ -211,7 +211,7 @@ class WaitQueues:
         queue = self._by_lock.get(name)
         return self.entries[queue.front()] if queue is not None else None
 
-    def find_waiter(self, names: Sequence[LockName], owner: bytes) -> QueueEntry | None:
+    def find_waiter(self, names: tuple[LockName, ...], owner: bytes) -> QueueEntry | None:
         """Return the owner's waiter from the first of these locks that has one, or None."""
         for name in names:
             queue = self._by_lock.get(name)

@@ -5,7 +5,8 @@ from __future__ import annotations
 from msgspec.structs import replace
 
 from resplock.operations import Granted
-from resplock.state.components.records import FREE_LOCK, Hold, with_delay
+from resplock.state.components.lock_updates import with_delay
+from resplock.state.components.records import FREE_LOCK, Hold
 from resplock.state.store import Store
 from resplock.types import LockName
 

@@ -14,13 +14,12 @@ that is blocked on it, or 0 if none is, as after LOCK.ENQUEUE.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-
 from msgspec.structs import replace
 
 from resplock import limits
 from resplock import operations as ops
-from resplock.state.components.records import Hold, Lock, QueueEntry, mode_of
+from resplock.state.components.modes import mode_of
+from resplock.state.components.records import Hold, Lock, QueueEntry
 from resplock.state.locks import deadlocks, releases, ties
 from resplock.state.locks.grants import (
     NO_OPTIONS,
@@ -57,6 +56,7 @@ def acquire_or_queue(store: Store, operation: Acquisition, index: int) -> ops.An
     if waiter is not None:
         return _acquire_while_queued(store, waiter, operation, index)
     held: list[tuple[LockName, Lock, Hold]] = []
+    is_free = True
     for name in names:
         lock = store.locks.get(name)
         hold = _hold_of(store, name, lock, operation.owner)
@@ -65,6 +65,8 @@ def acquire_or_queue(store: Store, operation: Acquisition, index: int) -> ops.An
             return rejection
         if lock is not None and hold is not None:
             held.append((name, lock, hold))
+        elif lock is not None and is_free:
+            is_free = is_free_for(store, name, options)
     if options.on_close and options.client is not None:
         tied_count = store.on_close_holds.count(options.client) + store.queues.by_client.count(
             options.client
@@ -73,7 +75,7 @@ def acquire_or_queue(store: Store, operation: Acquisition, index: int) -> ops.An
             return ops.Busy(f"the connection has {tied_count} holds or places ONCLOSE already")
     if held:
         return _extend_all(store, names, held, operation, index)
-    if all(is_free_for(store, name, options) for name in names):
+    if is_free:
         # With a ticket, the hold starts unconfirmed, and is revoked if its reply cannot be delivered.
         return grant(store, names, operation, index, ticket=index if _may_block(options) else 0)
     if not _may_queue(options):
@@ -82,7 +84,7 @@ def acquire_or_queue(store: Store, operation: Acquisition, index: int) -> ops.An
 
 
 def expire_and_find_waiter(
-    store: Store, names: Sequence[LockName], owner: bytes, index: int
+    store: Store, names: tuple[LockName, ...], owner: bytes, index: int
 ) -> QueueEntry | None:
     """Process overdue expiries on these locks, then return the owner's waiter for any of them, or None."""
     for name in names:
@@ -91,7 +93,7 @@ def expire_and_find_waiter(
 
 
 def _find_waiter(
-    store: Store, names: Sequence[LockName], owner: bytes, index: int
+    store: Store, names: tuple[LockName, ...], owner: bytes, index: int
 ) -> QueueEntry | None:
     """Return the owner's waiter for any of these locks, or None. Overdue waiters are ended first."""
     waiter = store.queues.find_waiter(names, owner)
@@ -122,7 +124,7 @@ def _may_queue(options: ops.AcquireOptions) -> bool:
 
 def _extend_all(
     store: Store,
-    names: Sequence[LockName],
+    names: tuple[LockName, ...],
     held: list[tuple[LockName, Lock, Hold]],
     operation: Acquisition,
     index: int,
@@ -152,7 +154,7 @@ def _extend_all(
 
 
 def _reject(
-    store: Store, names: Sequence[LockName], owner: bytes, options: ops.AcquireOptions
+    store: Store, names: tuple[LockName, ...], owner: bytes, options: ops.AcquireOptions
 ) -> ops.Held:
     store.totals.refusals += 1
     if store.journal is not None:  # only the journal needs to know which locks are held

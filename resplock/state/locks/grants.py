@@ -11,7 +11,7 @@ hashes, sets, sorted sets and lists.
 from __future__ import annotations
 
 from binascii import crc32
-from collections.abc import Sequence
+from typing import Final
 
 from msgspec.structs import replace
 
@@ -27,7 +27,10 @@ from resplock.operations import (
     Rejected,
 )
 from resplock.state.components.backoff import FREE_LOCK_ADVICE
+from resplock.state.components.deadlines import longer_time
 from resplock.state.components.hold_index import permits_by_kind
+from resplock.state.components.lock_updates import next_free_slot, with_hold
+from resplock.state.components.modes import hold_kind, mode_of
 from resplock.state.components.records import (
     DEFAULT_TERMS,
     FREE_LOCK,
@@ -39,21 +42,16 @@ from resplock.state.components.records import (
     QueueEntry,
     Reacquisition,
     confirmed,
-    hold_kind,
-    longer_time,
-    mode_of,
     new_hold,
-    next_free_slot,
     renewed,
     terms_or_none,
-    with_hold,
 )
 from resplock.state.legacy import old_locks
 from resplock.state.locks import ties
 from resplock.state.store import Store
 from resplock.types import LockName
 
-NO_OPTIONS = AcquireOptions()
+NO_OPTIONS: Final = AcquireOptions()
 """The default options, for an acquire that specifies none."""
 
 _WRONG_TYPE = Rejected("Operation against a key holding the wrong kind of value", "WRONGTYPE")
@@ -65,7 +63,8 @@ def names_of(operation: Acquisition) -> tuple[LockName, ...]:
     """Return the locks that an operation requests, without duplicates."""
     if isinstance(operation, Acquire):
         return (operation.name,)
-    return tuple(dict.fromkeys(operation.names))
+    names = operation.names
+    return names if len(set(names)) == len(names) else tuple(dict.fromkeys(names))
 
 
 # --- compatibility --------------------------------------------------------------------------------
@@ -133,7 +132,8 @@ def _is_compatible_with_cooldowns(lock: Lock, extra: LockExtra, options: Acquire
 
 def uses_slots(lock: Lock) -> bool:
     """Return whether a held lock uses semaphore slots. Either all of its holds have a slot, or none does."""
-    return lock.holds[0].semaphore_slot is not None
+    terms = lock.holds[0].terms
+    return terms is not None and terms.semaphore_slot is not None
 
 
 def is_free_for(store: Store, name: LockName, options: AcquireOptions) -> bool:
@@ -145,8 +145,6 @@ def is_free_for(store: Store, name: LockName, options: AcquireOptions) -> bool:
     # `fits` counts the cooldown holds.
     if lock.delayed_until_ms or not fits(lock, options):
         return False
-    if not lock.has_waiters:
-        return True
     front = store.queues.front(name)
     return front is None or front.options.priority < options.priority
 
@@ -216,7 +214,7 @@ def _mode_label(mode: Mode) -> str:
 
 def held_reply(
     store: Store,
-    names: Sequence[LockName],
+    names: tuple[LockName, ...],
     options: AcquireOptions,
     waiter: QueueEntry | None = None,
 ) -> Held:
@@ -271,7 +269,7 @@ def _held_reply_for_lock(
 
 def grant(
     store: Store,
-    names: Sequence[LockName],
+    names: tuple[LockName, ...],
     operation: Acquisition | QueueEntry,
     index: int,
     *,
@@ -290,10 +288,10 @@ def grant(
         next_free_slot(store.locks.get(names[0]), options.limit) if options.wants_slot else None
     )
     terms = _new_terms(options, ticket, claim_deadline_ms, semaphore_slot)
-    if terms is not None and isinstance(operation, QueueEntry) and operation.copy_clients:
+    if terms is not None and type(operation) is QueueEntry and operation.copy_clients:
         terms = replace(terms, copy_clients=operation.copy_clients)
     deadline_ms = store.deadline_after(ttl_ms)
-    sender = operation.sender if isinstance(operation, QueueEntry) else store.sender
+    sender = operation.sender if type(operation) is QueueEntry else store.sender
     if terms is not None and terms.client is not None and operation.request:
         if not store.legacy.ties_one_connection:
             terms = replace(terms, request_connection=ties.connection(sender))
@@ -308,12 +306,12 @@ def grant(
 
 def _granted_reply(hold: Hold, ttl_ms: int, waiters: int) -> Granted:
     """Build the success reply for this hold."""
-    if (semaphore_slot := hold.semaphore_slot) is not None:
+    if (terms := hold.terms) is not None and (semaphore_slot := terms.semaphore_slot) is not None:
         return GrantedWithSlot(hold.version, ttl_ms, waiters, semaphore_slot)
     return Granted(hold.version, ttl_ms, waiters)
 
 
-def count_waiters(store: Store, names: Sequence[LockName]) -> int:
+def count_waiters(store: Store, names: tuple[LockName, ...]) -> int:
     """Return the total length of these locks' queues."""
     return sum(store.queues.count(name) for name in names)
 
@@ -349,7 +347,7 @@ def extend(
             _record_reacquisition(store, name, extended, operation.request, index)
     store.add_event("renewed", name, hold.owner, hold.version)
     return _granted_reply(
-        hold, store.remaining_ms(extended, store.clock_ms), count_waiters(store, [name])
+        hold, store.remaining_ms(extended, store.clock_ms), count_waiters(store, (name,))
     )
 
 
@@ -430,7 +428,7 @@ def reissue(
     )
     store.reissue_hold(name, lock, hold, new)
     return _granted_reply(
-        new, store.remaining_ms(new, store.clock_ms), count_waiters(store, [name])
+        new, store.remaining_ms(new, store.clock_ms), count_waiters(store, (name,))
     )
 
 

@@ -44,8 +44,11 @@ def promote(store: Store, names: Iterable[LockName], index: int, before_ms: int)
     if store.deferred_handoffs is not None:
         store.deferred_handoffs.extend(names)
         return None
+    queued = [name for name in names if store.queues.count(name)]
+    if not queued:
+        return None
     first: bytes | None = None
-    pending = deque(names)
+    pending = deque(queued)
     while pending:
         owner = _promote_next(store, pending, index, before_ms)
         first = owner if first is None else first

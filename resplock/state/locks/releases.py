@@ -35,18 +35,13 @@ from resplock.operations import (
     WrongType,
 )
 from resplock.state.components import hold_index
-from resplock.state.components.records import (
-    NO_EXTRA,
-    CooldownHold,
-    Hold,
-    Lock,
-    Mode,
-    confirmed,
+from resplock.state.components.lock_updates import (
     with_cooldowns,
     with_delay,
     without_cooldown_delay,
     without_due_cooldowns,
 )
+from resplock.state.components.records import NO_EXTRA, CooldownHold, Hold, Lock, Mode, confirmed
 from resplock.state.legacy import old_locks
 from resplock.state.locks.grants import slot_delay_ms
 from resplock.state.locks.handoffs import expire_waiter, promote
@@ -109,8 +104,6 @@ def expire_overdue(store: Store, name: LockName, index: int) -> None:
         return
     if 0 < lock.next_deadline_ms <= store.clock_ms:
         expire_until(store, name, store.clock_ms, index)
-    if not lock.has_waiters:
-        return
     front = store.queues.front(name)
     if front is not None and front.ends_ms <= store.clock_ms:
         promote(store, (name,), index, store.clock_ms + 1)

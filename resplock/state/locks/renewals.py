@@ -13,13 +13,13 @@ from msgspec.structs import replace
 from resplock import limits
 from resplock import operations as ops
 from resplock.operations import KEEP_TTL, KeepAlive
+from resplock.state.components.deadlines import longer_time
 from resplock.state.components.memory import OUT_OF_MEMORY, TERMS_OVERHEAD
 from resplock.state.components.records import (
     DEFAULT_TERMS,
     Hold,
     Lock,
     confirmed,
-    longer_time,
     plain_lock,
     renewed,
 )

@@ -8,7 +8,6 @@ The first copy of a command is executed by `LockTable`, without its ID, so that 
 
 from __future__ import annotations
 
-from collections.abc import Sequence
 from typing import TYPE_CHECKING, Final
 
 from msgspec.structs import replace
@@ -34,7 +33,7 @@ if TYPE_CHECKING:
 _REQUEST_OF_OTHER_COMMAND: Final = ops.Rejected(
     "the owner has used this REQUEST for another command: each acquire and release needs its own ID"
 )
-NOT_FINAL = (ops.Blocked, ops.Queued, ops.Busy, ops.QueueFull)
+NOT_FINAL: Final = frozenset({ops.Blocked, ops.Queued, ops.Busy, ops.QueueFull})
 """The answers to an acquire that are not cached for its REQUEST ID."""
 
 
@@ -53,18 +52,20 @@ def acquire_idempotently(
     is_own_wait = waiter is not None and waiter.request == request
     if not is_own_wait and table.is_request_queued(owner, request, names):
         return cancellation.REQUEST_REUSED
+    sequence = table.reply_cache.next_sequence(index)
     was_held = table.owners.has(owner, names[0])
     if operation.options is None and isinstance(operation, Acquire) and not was_held:
         outcome = table.acquire(replace(operation, request=b""), index)  # cannot queue
     else:
         outcome = acquire.acquire_or_queue(table, operation, index)
-    if isinstance(outcome, NOT_FINAL):
+    if type(outcome) in NOT_FINAL:
         return outcome
     # A copy without WAIT is rejected, but leaves the waiter, whose outcome is the final reply.
-    if isinstance(outcome, (Held, ops.Rejected)) and table.is_request_queued(owner, request, names):
+    if table.is_request_queued(owner, request, names) and isinstance(outcome, (Held, ops.Rejected)):
         return outcome
     # Removing a waiter may have granted the owner another lock under the same REQUEST ID.
-    if table.reply_cache.get(owner, request, names) is None:
+    has_new_replies = table.reply_cache.next_sequence(index) != sequence
+    if not has_new_replies or table.reply_cache.get(owner, request, names) is None:
         # LOCK.CANCEL may undo a request only if it created the hold or raised its reentrancy count.
         is_revocable = isinstance(outcome, Granted) and (
             not was_held or (operation.options or NO_OPTIONS).reentrant
@@ -77,7 +78,7 @@ def cache_reply(
     store: Store,
     owner: bytes,
     request: bytes,
-    names: Sequence[LockName],
+    names: tuple[LockName, ...],
     outcome: ops.Answer,
     index: int,
     *,

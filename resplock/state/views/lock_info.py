@@ -10,9 +10,12 @@ each is shown.
 
 from __future__ import annotations
 
+from typing import Final
+
 from resplock import limits
 from resplock.operations import HoldInfo, LockInfo, Metadata, WaiterInfo
-from resplock.state.components.records import DEFAULT_TERMS, Hold, Lock, Mode, mode_of
+from resplock.state.components.modes import mode_of
+from resplock.state.components.records import DEFAULT_TERMS, Hold, Lock, Mode
 from resplock.state.redis.keys.key_reads import TYPES
 from resplock.state.store import Store
 from resplock.state.views.element_info import element_info
@@ -22,6 +25,7 @@ from resplock.types import LockName, UnixMs
 
 ITEM_BYTES = 250
 """A holder or a waiter in a reply, without its strings."""
+_MODE_NAMES: Final = {mode: mode.name.lower() for mode in Mode}
 
 
 def lock_info(
@@ -52,7 +56,7 @@ def lock_info(
     return LockInfo(
         name=name,
         owner=hold.listed_owner if has_single_owner else None,
-        mode=mode.name.lower(),
+        mode=_MODE_NAMES[mode],
         version=hold.version,
         acquired_at=UnixMs(hold.acquired_at),
         expires_at=_to_unix_ms(table.expiry_ms(hold), table.unix_offset_ms),
@@ -156,7 +160,7 @@ def _waiters(table: Store, name: LockName, bytes_left: int) -> tuple[WaiterInfo,
                 timeout_at=_to_unix_ms(waiter.ends_ms, table.unix_offset_ms),
                 priority=waiter.options.priority,
                 position=position,
-                mode=mode_of(waiter.options).name.lower(),
+                mode=_MODE_NAMES[mode_of(waiter.options)],
                 permits=waiter.options.permits,
             )
         )

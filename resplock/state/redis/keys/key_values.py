@@ -19,6 +19,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from resplock import operations as ops
+from resplock.state.components.lock_updates import with_hold
 from resplock.state.components.records import (
     CooldownHold,
     Hold,
@@ -28,7 +29,6 @@ from resplock.state.components.records import (
     new_hold,
     plain_lock,
     renewed,
-    with_hold,
 )
 from resplock.state.locks import releases
 from resplock.state.locks.grants import NO_OPTIONS

@@ -8,7 +8,7 @@ from typing import Any
 from msgspec.structs import replace
 
 from resplock.operations import Answer, Break, Release
-from resplock.state.components import records
+from resplock.state.components import lock_updates
 from resplock.state.components.records import CooldownHold, Hold, HoldTerms, Lock
 from resplock.state.locks import grants, releases
 from resplock.state.redis.keys import key_values
@@ -42,7 +42,7 @@ def lost_slot_is_reassigned_immediately(patch: Patch) -> None:
 @mutant_with(**COOLDOWNS)
 def slot_in_cooldown_is_reassigned(patch: Patch) -> None:
     """I19: slot assignment ignores the slots of cooldown holds."""
-    real = records.next_free_slot
+    real = lock_updates.next_free_slot
 
     def next_number(lock: Lock | None, limit: int) -> int | None:
         for each in lock.cooldowns if lock is not None else ():
@@ -51,7 +51,7 @@ def slot_in_cooldown_is_reassigned(patch: Patch) -> None:
         return real(lock, limit)
 
     patch_everywhere(patch, real, next_number)
-    patch.setattr(records, "_with_slot_taken", lambda extra, number: extra)
+    patch.setattr(lock_updates, "_with_slot_taken", lambda extra, number: extra)
 
 
 @mutant_with(**COOLDOWNS)
@@ -85,7 +85,7 @@ def release_of_lost_hold_ends_minimum_hold_time(patch: Patch) -> None:
             if each.version == operation.version and each.owner == operation.owner and lock:
                 changed = replace(each, min_hold_until_ms=0, delayed_until_ms=store.clock_ms + 1)
                 cooldowns = [changed if one is each else one for one in lock.cooldowns]
-                store.put(operation.name, lock, records.with_cooldowns(lock, cooldowns))
+                store.put(operation.name, lock, lock_updates.with_cooldowns(lock, cooldowns))
         return real(store, operation, rejection, index)
 
     patch.setattr(releases, "release_without_hold", release_spent)
@@ -148,7 +148,7 @@ def late_break_ends_cooldown(patch: Patch) -> None:
 @mutant_with(**COOLDOWNS)
 def slot_exceeds_limit_of_caller(patch: Patch) -> None:
     """I19: a client with LIMIT 2, which expects slot 0 or 1, gets slot 2."""
-    real = records.next_free_slot
+    real = lock_updates.next_free_slot
 
     def next_number(lock: Lock | None, limit: int) -> int | None:
         return real(lock, limit if lock is None else max(limit, lock.limit))
@@ -163,6 +163,6 @@ def snapshot_loses_cooldown_holds(patch: Patch) -> None:
     def change(table: LockTable) -> None:
         for name, lock in list(table.locks):
             if lock.cooldowns:
-                table.put(name, lock, records.with_cooldowns(lock, ()))
+                table.put(name, lock, lock_updates.with_cooldowns(lock, ()))
 
     mutate_restored(patch, change)

@@ -208,6 +208,17 @@ def _compare_trials(table: LockTable, run: Entries) -> None:
                 assert not is_dry_run_candidate(operation) or table.is_expiry_due(stamp)
 
 
+def test_dry_run_is_predicted_only_for_try_that_does_not_fit() -> None:
+    table, semaphore = new_table(), AcquireOptions(limit=2)
+    acquire = Acquire(A, b"third", options=semaphore)
+    table.apply(1, 1, [Acquire(A, b"first", options=semaphore)])
+    assert not is_likely_rejected(table, acquire)
+    table.apply(2, 1, [Acquire(A, b"second", options=semaphore)])
+    assert is_likely_rejected(table, acquire)
+    assert not is_likely_rejected(table, replace(acquire, request=b"id"))
+    assert not is_likely_rejected(table, replace(acquire, options=replace(semaphore, wait_ms=1)))
+
+
 def _without_totals(chunks: list[bytes]) -> list[bytes]:
     head = msgspec.msgpack.decode(chunks[0], type=SnapshotHeader)
     totals = replace(head.totals, refusals=0)
