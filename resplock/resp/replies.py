@@ -15,7 +15,7 @@ Source: the Redis serialization protocol specification, https://redis.io/docs/re
 from collections.abc import Callable, Iterable, Sequence
 from functools import cache
 from itertools import chain
-from operator import attrgetter, ne
+from operator import attrgetter
 from typing import Any, Final, TypeAlias
 
 import msgspec
@@ -36,7 +36,7 @@ from resplock.resp.values import (
     VerbatimString,
 )
 from resplock.script.values import format_shortest
-from resplock.types import key_of
+from resplock.types import LockName, key_of
 
 ERROR_BYTES_MAX: Final = 1024
 """The maximum size of an error reply, including its code."""
@@ -235,9 +235,10 @@ def _field_encoder(field: Field, protocol: int) -> Encoder | None:
     """Return the encoder of a field's value, or None for an integer, which the template formats itself."""
     values = VALUE_ENCODERS[protocol]
     if field.name == "key":
-        return lambda name: _bulk(key_of(name))
+        return _key
     if field.name == "metadata":
-        return lambda pairs: values[dict](dict(pairs))
+        empty = values[dict]({})
+        return lambda pairs: values[dict](dict(pairs)) if pairs else empty
     if field.name == "client_id":
         return lambda client: values[type(None)](None) if client is None else _client(client)
     if field.fields:
@@ -254,6 +255,10 @@ def _field_encoder(field: Field, protocol: int) -> Encoder | None:
             return _bulk_or_text
         case _:
             raise AssertionError(f"{field.name}: no conversion to {field.kind}")
+
+
+def _key(name: LockName) -> bytes:
+    return _bulk(key_of(name))
 
 
 def _client(client: ops.ClientId) -> bytes:
@@ -326,16 +331,19 @@ def _optional_map_encoder(reply: Reply, protocol: int) -> Encoder:
     assert reply.result_type is not None
     defaults = {each.name: each.default for each in msgspec.structs.fields(reply.result_type)}
     optional = [field for field in reply.fields if field.optional]
-    absent = tuple(defaults[field.attribute] for field in optional)
-    read = attrgetter(*[field.attribute for field in optional])
+    absent = [defaults[field.attribute] for field in optional]
+    read: Callable[[Any], tuple[Any, ...]] = attrgetter(*[field.attribute for field in optional])
 
-    encoders: dict[tuple[bool, ...], Encoder] = {}
+    encoders: dict[int, Encoder] = {}
 
     def encode_optional_map(answer: Any) -> bytes:
-        present = tuple(map(ne, read(answer), absent))
+        present = 0  # one bit for each optional field
+        for bit, value in enumerate(read(answer)):
+            if value != absent[bit]:
+                present |= 1 << bit
         encoder = encoders.get(present)
         if encoder is None:
-            omitted = {field for field, there in zip(optional, present, strict=True) if not there}
+            omitted = {field for at, field in enumerate(optional) if not present & 1 << at}
             fields = tuple([field for field in reply.fields if field not in omitted])
             encoder = encoders[present] = _map_encoder(fields, protocol)
         return encoder(answer)

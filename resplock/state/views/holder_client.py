@@ -5,6 +5,7 @@ Pure.
 
 from __future__ import annotations
 
+from functools import lru_cache
 from typing import Final, NamedTuple
 
 from resplock.operations import unpack_sender
@@ -22,6 +23,7 @@ NO_CLIENT: Final = ClientDetails(b"", b"", b"")
 """Omits the client fields from the reply, for a lock without a single owner or with an unknown client."""
 
 
+@lru_cache(maxsize=1024)  # a connection sends many acquires, and unpacking took 25% of a LOCK.GET
 def client_details(by: bytes, *, hides_addresses: bool) -> ClientDetails:
     """Return the reported details of a hold's client. by: the packed sender, as in `Hold.sender`."""
     sender = unpack_sender(by)

@@ -47,13 +47,14 @@ _SAMPLE_SIZE: Final = 10
 
 def is_plain_data(table: Store, name: LockName, lock: Lock) -> bool:
     """Return whether an existing key holds plain data instead of a lock."""
-    key = key_of(name)
+    key, mode = key_of(name), lock.mode
     # Only LOCK commands create these modes.
-    if lock.mode in (Mode.SHARED, Mode.SEMAPHORE):
+    if mode is Mode.SHARED or mode is Mode.SEMAPHORE:
         return False
-    if key.startswith(_REDISSON_PREFIXES) or _READ_TIMEOUT_MARKER in key:
+    # `in` is slower than `find`, because it first tries to convert the marker to an integer.
+    if key.startswith(_REDISSON_PREFIXES) or key.find(_READ_TIMEOUT_MARKER) >= 0:
         return True
-    if lock.mode >= Mode.HASH and not _has_holders(table.collections.get(name)):
+    if mode >= Mode.HASH and not _has_holders(table.collections.get(name)):
         return True
     return _is_rate_limiter_key(table, name, key)
 
