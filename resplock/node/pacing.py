@@ -7,7 +7,7 @@ clients on the leader, and compare the throughput with and without the rule.
     ----------------------------------  ------------------------------  ---------------------------------
     Further clients keep arriving       Postpone the turn               26% (16 connections, 2 ms syncs)
     Commands are in flight              Delay the batch                 19% (the same)
-    Commits or syncs are slow           Propose on a timer instead      One commit less of latency
+    Commits or syncs are slow           Propose on a timer instead      12% lower p99 latency (200 ms syncs)
     A batch has few clients             Replicate to a quorum first     35% (1 connection)
     The last sync was short             Sync on the event loop          17% (1 connection, local disk)
     Syncs are slow                      Enlarge the write window        Holders of many locks keep them
