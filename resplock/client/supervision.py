@@ -72,7 +72,7 @@ class Supervisor:
 
         def start() -> None:
             steps = listener.listen(runtime.push_connection(), self._dependencies)
-            listener.job = runtime.start(steps, lambda: None)
+            listener.job = runtime.start(steps)
 
         if listener.add(hold, self._names):
             start_when_possible(runtime, start)

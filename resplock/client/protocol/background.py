@@ -24,7 +24,7 @@ _START_RETRY_S = 0.1
 
 
 class Cancellable(Protocol):
-    """The handle that `Scheduler.call_at` and `Scheduler.start` return."""
+    """The handle of a timer or of background work. The sync runtime can cancel only timers."""
 
     def cancel(self) -> object: ...
 
@@ -38,14 +38,11 @@ class Scheduler(Protocol):
     def call_at(self, when: float, action: Callable[[], None]) -> Cancellable:
         """Call `action`, which must not block, at the clock time `when`."""
 
-    def start(self, steps: Steps[Any], then: Callable[[], None]) -> Cancellable:
-        """Run a rule in the background, and then call `then` unless the rule was canceled.
+    def start(self, steps: Steps[Any]) -> Cancellable:
+        """Run a rule in the background. Raises RuntimeError if no thread can be started."""
 
-        Raises RuntimeError if no thread can be started.
-        """
-
-    def start_renewal(self, steps: Steps[Any], then: Callable[[], None]) -> Cancellable:
-        """Like `start`, for a renewal. Thousands may be in progress, so they need no thread each."""
+    def start_task(self, steps: Steps[Any], then: Callable[[], None]) -> Cancellable:
+        """From a timer, run a hold's renewal or poll, and then call `then`. It needs no thread of its own."""
 
     def run_callbacks(self, callbacks: Sequence[Callable[[Any], object]], argument: Any) -> None:
         """Call the application's callbacks with `argument`, without blocking the caller."""
@@ -81,7 +78,7 @@ class RetryQueue(Generic[Item]):
         """Retry an item's command until the local time `until`. Return False if the queue is full."""
 
         def start() -> None:
-            self._job = scheduler.start(self._retry(dependencies), lambda: None)
+            self._job = scheduler.start(self._retry(dependencies))
 
         with self._mutex:
             if has_room := len(self._pending) < PENDING_MAX:

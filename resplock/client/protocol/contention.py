@@ -9,11 +9,11 @@ from __future__ import annotations
 import threading
 from collections.abc import Callable
 
+from resplock.client.protocol import logs
 from resplock.client.protocol.background import Cancellable, Scheduler
 from resplock.client.protocol.commands import Name, fields
 from resplock.client.protocol.effects import REPLY_TIMEOUT_S, Send, Steps
 from resplock.client.protocol.hold import Hold
-from resplock.client.protocol.logs import logger
 from resplock.client.protocol.retries import COMMAND_ERRORS, ErrorKind, classify, unwrap
 
 ContendedCallback = Callable[[int], object]
@@ -64,10 +64,7 @@ class ContentionMonitor:
     def _start_poll(self) -> None:
         with self._mutex:
             if self._hold.is_held:
-                try:
-                    self._pending = self._scheduler.start(self._poll(), self._schedule)
-                except RuntimeError:  # no thread can be started, so skip this poll
-                    self._schedule()
+                self._pending = self._scheduler.start_task(self._poll(), self._schedule)
 
     def _poll(self) -> Steps[None]:
         """Read the length of the longest queue. After a transient error, wait for the next poll."""
@@ -81,9 +78,7 @@ class ContentionMonitor:
         except COMMAND_ERRORS as error:
             if classify(error) is ErrorKind.FINAL:
                 self._is_denied = True
-                logger.warning(
-                    "cannot check lock %r for waiters: %s", self._hold.title, unwrap(error)
-                )
+                logs.warn("cannot check lock %r for waiters: %s", self._hold.title, unwrap(error))
             return
         with self._mutex:
             self._hold.waiters = waiters

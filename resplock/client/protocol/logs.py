@@ -4,13 +4,32 @@ from __future__ import annotations
 
 import logging
 import math
+from collections.abc import Callable
 from contextlib import suppress
+from contextvars import ContextVar, copy_context
 
 from redis.exceptions import RedisError
 
 logger = logging.getLogger("resplock.client")
 
 INTERVAL_S = 10.0
+
+start_thread: ContextVar[Callable[[str, Callable[[], object]], object]] = ContextVar("resplock.log")
+"""Set where a slow log handler must not block the caller."""
+
+
+def warn(template: str, *args: object) -> None:
+    """Log a warning, in a new thread if `start_thread` is set."""
+
+    def log() -> None:
+        with suppress(Exception):  # a broken log handler must not end a renewal
+            logger.warning(template, *args)
+
+    try:
+        context = copy_context()
+        start_thread.get()("resplock-log", lambda: context.run(log))
+    except (LookupError, RuntimeError):  # it is not set, or no thread can be started
+        log()
 
 
 class RateLimitedWarning:
@@ -30,8 +49,7 @@ class RateLimitedWarning:
             return
         more = f" ({self._suppressed} similar messages suppressed)" if self._suppressed else ""
         self._logged_at, self._suppressed = now, 0
-        with suppress(Exception):  # a broken log handler must not end a renewal
-            logger.warning(self._template, subject, describe(error) + more)
+        warn(self._template, subject, describe(error) + more)
 
 
 def describe(error: Exception) -> str:

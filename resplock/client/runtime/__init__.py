@@ -23,9 +23,9 @@ I/O:
 
     driver.py          the interface of the two drivers
     sync_driver.py     sockets, for threads and greenlets
-    sync_tasks.py      running all renewals in one thread
+    sync_tasks.py      running renewals and polls in the timer thread
     async_driver.py    transports, for asyncio
-    threads.py         the timer and worker threads
+    threads.py         the timer thread, and starting the others
     dialing.py         opening a connection with redis-py
     checkouts.py       asking a pooled connection, for `pool_checks`
     pools.py           the private state of redis-py's pools

@@ -15,12 +15,8 @@ from typing import Any, TypeVar
 
 from resplock.client.ownership import HoldRegistry
 from resplock.client.process import ForkedError, process_key
-from resplock.client.protocol.effects import (
-    Mutex,
-    Steps,
-    clock,
-)
-from resplock.client.protocol.hold import Hold, LostBase
+from resplock.client.protocol.effects import Mutex, Steps, clock
+from resplock.client.protocol.hold import LostBase
 from resplock.client.protocol.loss_listener import LossListener
 from resplock.client.protocol.options import Duration, to_seconds_or_none
 from resplock.client.runtime import cluster_pools, pools
@@ -114,6 +110,9 @@ class AsyncRuntime(RuntimeBase):
     async def sleep(self, seconds: float) -> None:
         await asyncio.sleep(seconds)
 
+    async def lock_mutex(self, mutex: Any) -> None:
+        await mutex.acquire()
+
     # --- Runtime ---
 
     def may_poll(self) -> bool:
@@ -145,7 +144,7 @@ class AsyncRuntime(RuntimeBase):
 
         return act
 
-    def start(self, steps: Steps[Any], then: Callable[[], None]) -> Any:
+    def start(self, steps: Steps[Any], then: Callable[[], None] = lambda: None) -> Any:
         """Run a rule in a new task, and then call `then`. Return a handle with a `cancel` method."""
         runtime, driver = self.for_background(), current_driver()
 
@@ -156,15 +155,13 @@ class AsyncRuntime(RuntimeBase):
 
         return SimpleNamespace(cancel=partial(driver.cancel, driver.start_task(work())))
 
-    start_renewal = start
+    start_task = start
 
     def hold_registry(self, *, thread_local: bool) -> HoldRegistry[AsyncLost]:
         """Return a registry keyed by task. Tasks always see each other's holds."""
         return HoldRegistry(_current_task, is_shared=True)
 
-    def new_lost(self, hold: Hold | None) -> AsyncLost:
-        """Return the value of `lock.lost` for a hold."""
-        return AsyncLost(hold)
+    new_lost = AsyncLost
 
     def run_callbacks(self, callbacks: Sequence[Callable[[Any], object]], argument: Any) -> None:
         """Run each callback in its own task."""

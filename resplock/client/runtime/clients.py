@@ -36,9 +36,10 @@ from resplock.client.protocol.effects import (
 )
 from resplock.client.protocol.named_owners import NamedOwners
 from resplock.client.runtime.dialing import ONE_CLIENT_PER_URL
-from resplock.client.runtime.driver import Driver, resolved
+from resplock.client.runtime.driver import Driver
 from resplock.client.runtime.hooks import overrides, weak_method
 from resplock.client.runtime.nodes import pool_of
+from resplock.client.runtime.pipeline import Signal
 from resplock.client.runtime.pool_checks import CheckedEndpoint, CheckedSession
 from resplock.client.runtime.pushes import PushConnection
 from resplock.client.runtime.session import Session
@@ -83,6 +84,8 @@ class RuntimeBase:
 
     is_async: ClassVar[bool]
     clock = staticmethod(clock)
+    task: Signal | None = None
+    """Set in the copy that runs a task of `sync_tasks`, and so must not block."""
 
     def __init__(self, client: Any) -> None:
         """Raises TypeError if `client` is of the wrong kind, and ValueError for an empty list."""
@@ -115,17 +118,13 @@ class RuntimeBase:
     async def sleep(self, seconds: float) -> None:
         raise NotImplementedError
 
-    async def drive(
-        self,
-        steps: Steps[Value],
-        error: BaseException | None = None,
-        perform: Callable[[Effect], Awaitable[Any]] | None = None,
-    ) -> Value:
+    def lock_mutex(self, mutex: Any) -> Awaitable[Any]:
+        raise NotImplementedError
+
+    async def drive(self, steps: Steps[Value], error: BaseException | None = None) -> Value:
         """Run a rule from its start, or resume it by throwing `error` into it.
 
         A cancellation leaves the rule suspended, and the caller must resume it.
-
-        perform: replaces the default execution of effects.
         """
         process = process_key()
         outcome = None
@@ -136,7 +135,7 @@ class RuntimeBase:
                 effect = steps.send(outcome) if error is None else steps.throw(error)
                 outcome = error = None
                 try:
-                    outcome = await (perform or self._perform)(effect)
+                    outcome = await self._perform(effect)
                 except asyncio.CancelledError:
                     raise
                 except BaseException as raised:  # noqa: BLE001 - the rule handles or re-raises it
@@ -151,15 +150,15 @@ class RuntimeBase:
     def _perform(self, effect: Effect) -> Awaitable[Any]:
         if isinstance(effect, (Send, SharedWait)):
             session = self.session()
-            if (
-                self._clients
-            ):  # unlike background work, a call of the application reopens its client
+            if self._clients:  # unlike background work, the application's call reopens its client
                 session.connections.is_closed = False
-            return session.send(effect) if isinstance(effect, Send) else session.wait(effect)
+            if isinstance(effect, Send):
+                return session.send(effect, self.task)
+            return session.wait(effect)
         if isinstance(effect, Sleep):
             return self.sleep(effect.seconds)
         if isinstance(effect, LockMutex):
-            return resolved(effect.mutex.acquire())
+            return self.lock_mutex(effect.mutex)
         return effect.connection.receive(effect.args, effect.timeout_s)
 
     def new_session(self, driver: Driver, states: list[PoolState]) -> Session:

@@ -35,7 +35,6 @@ from resplock.client.protocol.retries import is_interrupt
 from resplock.client.runtime.hooks import has_custom_io
 from resplock.client.runtime.pipeline import Pipeline, Request, Work
 from resplock.client.runtime.session import Session
-from resplock.client.runtime.sync_tasks import Tasks
 from resplock.client.runtime.threads import Threads, current_threads, raise_if_exiting
 
 Result = TypeVar("Result")
@@ -104,10 +103,9 @@ class SyncDriver:
         self.sessions: weakref.WeakValueDictionary[int, Session] = weakref.WeakValueDictionary()
         self.io_threads: dict[threading.Thread, Pipeline] = {}
         self._threads = threads
-        self._new_lock, self._start_native = threading.Lock, _thread.start_new_thread
+        self._new_lock = threading.Lock
         module = _select_module()
         self._select, self._new_poll = module.select, getattr(module, "poll", None)
-        self.tasks = Tasks(threads.workers, self.signal(), self._new_lock())
 
     def signal(self) -> SyncSignal:
         return SyncSignal(self._new_lock(), self.process)
@@ -151,7 +149,7 @@ class SyncDriver:
             self.io_threads[thread] = pipeline
             thread.start()
         else:
-            self._start_native(work, ())
+            self._threads.start_native(work, ())
 
     def quiesce(self) -> None:
         """Prepare a uWSGI master for a fork: end the threads that no call or hold needs."""

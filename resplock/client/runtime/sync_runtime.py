@@ -1,8 +1,8 @@
 """The sync runtime: runs rules (see `effects`) in threads, over redis.Redis, Sentinel and RedisCluster.
 
-All threads are daemons: one timer thread per process, a pool of workers (see `threads`), one I/O thread per
-busy connection (see `sync_driver`), and one thread per callback. All renewals share one worker (see
-`sync_tasks`). A lock that is released within 500 ms needs no worker.
+All threads are daemons: one timer thread per process, which also runs all renewals (see `sync_tasks`), one
+I/O thread per busy connection (see `sync_driver`), one per client that listens for lost locks or retries a
+release, and one per callback. A lock that is released within 500 ms needs no listener.
 
 As with asyncio, timers and background work inherit the context variables of the call that started them.
 """
@@ -21,15 +21,8 @@ from typing import Any, TypeVar
 from resplock.client import uwsgi
 from resplock.client.ownership import HoldRegistry
 from resplock.client.process import ForkedError
-from resplock.client.protocol.background import start_when_possible
-from resplock.client.protocol.effects import (
-    Effect,
-    LockMutex,
-    Mutex,
-    Send,
-    Sleep,
-    Steps,
-)
+from resplock.client.protocol.background import Cancellable, start_when_possible
+from resplock.client.protocol.effects import Mutex, Steps, clock
 from resplock.client.protocol.hold import LostBase
 from resplock.client.protocol.options import Duration, to_seconds_or_none
 from resplock.client.runtime.clients import RuntimeBase
@@ -40,7 +33,9 @@ from resplock.client.runtime.threads import Timer, current_threads, start_daemon
 
 Result = TypeVar("Result")
 
-_MUTEX_POLL_S = 0.005
+_MUTEX_POLL_MIN_S, _MUTEX_POLL_MAX_S = 0.005, 0.05
+_UNCANCELABLE = Timer(None)
+"""The handle of background work. A rule stops by itself when it sees that it is no longer needed."""
 
 
 class Lost(LostBase):
@@ -102,7 +97,21 @@ class SyncRuntime(RuntimeBase):
             del error  # its traceback refers to this frame
 
     async def sleep(self, seconds: float) -> None:
-        time.sleep(seconds)  # noqa: ASYNC251 - the coroutines of this runtime block
+        if self.task is None:
+            return time.sleep(seconds)  # noqa: ASYNC251 - outside a task, coroutines block
+        until = clock() + seconds
+        while (left_s := until - clock()) > 0:
+            await self.task.wait(left_s)
+
+    async def lock_mutex(self, mutex: Any) -> None:
+        if self.task is None:
+            mutex.acquire()
+            return
+        # `extend` holds it until its reply arrives, which during a failover takes seconds.
+        delay_s = _MUTEX_POLL_MIN_S
+        while not mutex.acquire(timeout=0):
+            await self.sleep(delay_s)
+            delay_s = min(2 * delay_s, _MUTEX_POLL_MAX_S)
 
     # --- Runtime ---
 
@@ -122,41 +131,28 @@ class SyncRuntime(RuntimeBase):
         """Return `action` unchanged, because it may run in any thread."""
         return action
 
-    def start(self, steps: Steps[Any], then: Callable[[], None]) -> BackgroundJob:
-        """Run a rule in a worker thread, and then call `then`."""
-        job, runtime = BackgroundJob(then), self.for_background()
+    def start(self, steps: Steps[Any]) -> Cancellable:
+        """Run a rule in a new thread."""
+        runtime = self.for_background()
 
         def work() -> None:
             with suppress(ForkedError):  # a greenlet's copy in a forked child
                 runtime.run(steps)
-                job.finish()
 
-        current_threads().workers.start(partial(copy_context().run, work))
-        return job
+        current_threads().start("resplock-background", partial(copy_context().run, work))
+        return _UNCANCELABLE
 
-    def start_renewal(self, steps: Steps[Any], then: Callable[[], None]) -> BackgroundJob:
-        """Like `start`, but in the thread that all renewals share."""
-        job, runtime = BackgroundJob(then), self.for_background()
+    def start_task(self, steps: Steps[Any], then: Callable[[], None]) -> Cancellable:
+        """Run a rule in the timer thread, and then call `then`."""
+        runtime = self.for_background()
 
-        async def work(task: Task) -> None:
-            with suppress(ForkedError):  # this task's copy in a forked child
-                await runtime.drive(steps, perform=partial(runtime._perform_in, task))
-                job.finish()
+        async def work() -> None:
+            await runtime.drive(steps)
+            then()
 
-        current_driver().tasks.start(work)
-        return job
-
-    async def _perform_in(self, task: Task, effect: Effect) -> Any:
-        """Execute an effect of a renewal without blocking."""
-        if isinstance(effect, Send):
-            return await self.session().send(effect, task)
-        if isinstance(effect, Sleep):
-            return await task.sleep(effect.seconds)
-        assert isinstance(effect, LockMutex), effect
-        mutex: Any = effect.mutex
-        while not mutex.acquire(timeout=0):  # `extend` holds it until its reply arrives
-            await task.sleep(_MUTEX_POLL_S)
-        return None
+        runtime.task = Task(current_threads(), work)
+        runtime.task.set()
+        return _UNCANCELABLE
 
     def hold_registry(self, *, thread_local: bool) -> HoldRegistry[Lost]:
         """Return a registry keyed by thread. Without `thread_local`, threads see each other's holds."""
@@ -174,22 +170,3 @@ class SyncRuntime(RuntimeBase):
 
 def _current_thread() -> threading.Thread:
     return threading.current_thread()  # looked up on each call, because eventlet replaces it
-
-
-# --- threads -------------------------------------------------------------------------------------
-
-
-class BackgroundJob:
-    """The handle of a rule that runs in the background."""
-
-    def __init__(self, then: Callable[[], None]) -> None:
-        self._then = then
-        self._is_cancelled = False
-
-    def finish(self) -> None:
-        if not self._is_cancelled:
-            self._then()
-
-    def cancel(self) -> None:
-        """Skip the call to `then`. The rule stops by itself when it sees that its hold has ended."""
-        self._is_cancelled = True

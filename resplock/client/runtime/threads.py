@@ -1,4 +1,4 @@
-"""The background threads of the sync runtime: one timer thread and a pool of workers per process.
+"""The background threads of the sync runtime: one timer thread per process, and those for long jobs.
 
 gevent and eventlet replace threads with greenlets by patching the standard library, possibly after this
 module was imported or used. A primitive from before the patch would block all greenlets. The client therefore
@@ -12,15 +12,15 @@ are idle, and each call ends with `quiesce`.
 
 from __future__ import annotations
 
+import _thread
 import heapq
 import itertools
 import logging
-import queue
 import sys
 import threading
 import time
 from collections.abc import Callable
-from functools import partial
+from contextlib import suppress
 from typing import Any
 
 from resplock.client import uwsgi
@@ -40,14 +40,26 @@ class Threads:
     def __init__(self) -> None:
         self.key = _threads_key()
         """The process and the `threading.Lock` implementation that these threads belong to."""
-        self.timers = TimerThread(self)
-        self.workers = WorkerPool(owner=self)
+        self.start_native = _thread.start_new_thread
+        """Still starts a native thread after a patch."""
+        self.timers = TimerThread(self.start)
         self._running: set[threading.Thread] = set()
         """The threads that were started in a uWSGI master."""
         self._has_started = False
 
-    def record_start(self, thread: threading.Thread) -> None:
-        """Record that a timer or worker thread was started."""
+    def start(self, name: str, work: Callable[[], object]) -> None:
+        """Run `work` in a new background thread. Raises RuntimeError if none can be started."""
+
+        def run(*, is_registered: bool) -> None:
+            _this_thread.owner = self
+            work()
+            if is_registered:  # with `threading`
+                self.block_if_outdated()
+
+        if self.key[1] is not threading.Lock:  # a greenlet would block the thread that starts it
+            self.start_native(lambda: run(is_registered=False), ())
+            return
+        thread = start_daemon(name, lambda: run(is_registered=True))
         if not self._has_started:
             self._has_started = True
             uwsgi.warn_if_threads_are_disabled()
@@ -127,69 +139,12 @@ def raise_if_exiting() -> None:
         raise RuntimeError("cannot start a thread at interpreter shutdown")
 
 
-def start_daemon(
-    name: str, work: Callable[[], object], owner: Threads | None = None
-) -> threading.Thread:
+def start_daemon(name: str, work: Callable[[], object]) -> threading.Thread:
     """Run `work` in a new daemon thread, and return the thread."""
-
-    def run() -> None:
-        if owner is not None:
-            _this_thread.owner = owner
-        work()
-        if owner is not None:
-            owner.block_if_outdated()
-
     raise_if_exiting()
-    thread = threading.Thread(target=run, name=name, daemon=True)
+    thread = threading.Thread(target=work, name=name, daemon=True)
     thread.start()
-    if owner is not None:
-        owner.record_start(thread)
     return thread
-
-
-class WorkerPool:
-    """A pool of background threads. Idle threads are reused."""
-
-    def __init__(self, idle_s: float = 10.0, owner: Threads | None = None) -> None:
-        """Create an empty pool whose threads exit after `idle_s` seconds without work."""
-        self._idle_s = idle_s
-        self._owner = owner
-        self._mutex = threading.Lock()
-        self._idle: list[queue.Queue[Callable[[], object]]] = []
-        """The work queues of the idle threads, used as a stack."""
-
-    def __len__(self) -> int:
-        """Return the number of idle threads."""
-        return len(self._idle)
-
-    def start(self, work: Callable[[], object]) -> None:
-        """Run `work` in an idle thread, or in a new thread if none is idle."""
-        with self._mutex:
-            if self._idle:
-                self._idle.pop().put(work)
-                return
-        start_daemon("resplock-background", partial(self._run, [work]), self._owner)
-
-    def _run(self, first: list[Callable[[], object]]) -> None:
-        work = first.pop()  # the thread keeps its arguments until it exits
-        # Not a SimpleQueue, which eventlet does not patch.
-        inbox: queue.Queue[Callable[[], object]] = queue.Queue()
-        while True:
-            work()
-            del work  # drop the reference to its hold
-            if uwsgi.is_master():  # an idle thread must not wake up during a fork
-                return
-            with self._mutex:
-                self._idle.append(inbox)
-            try:
-                work = inbox.get(timeout=self._idle_s)
-            except queue.Empty:
-                with self._mutex:
-                    # After a patch, no native thread could replace this one.
-                    if inbox in self._idle and not is_unpatched_thread():
-                        self._idle.remove(inbox)
-                        return
-                work = inbox.get()  # unless unpatched, work was assigned just as the wait timed out
 
 
 class Timer:
@@ -197,7 +152,7 @@ class Timer:
 
     __slots__ = ("action",)
 
-    def __init__(self, action: Callable[[], None]) -> None:
+    def __init__(self, action: Callable[[], None] | None) -> None:
         self.action: Callable[[], None] | None = action
         """The action, or None once it has run or been canceled."""
 
@@ -212,15 +167,18 @@ class TimerThread:
     _SWEEP_SIZE_MIN = 256
     """The minimum heap size at which `add` removes canceled timers. It repeats when the size doubles."""
 
-    def __init__(self, owner: Threads | None = None) -> None:
-        self._owner = owner
+    def __init__(self, start: Callable[[str, Callable[[], object]], object] = start_daemon) -> None:
+        self._start = start
         # Whether the thread exists, is waiting for a timer, and was asked to exit.
         self._is_running = self._is_blocked = self.is_stopping = False
+        self._is_claimed = False
+        """Whether a thread runs the actions. After Ctrl-C during its start, `add` starts a second one."""
         self._heap: list[tuple[float, int, Timer]] = []
         self._sequence = itertools.count()
         self._mutexes = (threading.RLock(),)
-        """In a tuple, because eventlet's patch would replace an attribute under the Condition."""
-        self._changed = threading.Condition(self._mutex)
+        """In a tuple, because eventlet's patch would replace an attribute, even while it is locked."""
+        self._wakeup = threading.Lock()
+        """Unlocked to wake the thread. After a patch, a Condition would wait on a lock for greenlets."""
         self._sweep_at_size = self._SWEEP_SIZE_MIN
 
     def __len__(self) -> int:
@@ -229,7 +187,6 @@ class TimerThread:
 
     @property
     def _mutex(self) -> threading.RLock:
-        """Acquired directly: Ctrl-C in the Condition's `__enter__` or `__exit__` could leave it locked."""
         return self._mutexes[0]
 
     @property
@@ -250,7 +207,7 @@ class TimerThread:
             heapq.heappush(self._heap, (when, next(self._sequence), timer))
             self.is_stopping = False
             if not self._is_running:
-                start_daemon("resplock-timers", self._run, self._owner)
+                self._start("resplock-timers", self._run)
                 self._is_running = True
         return timer
 
@@ -263,7 +220,8 @@ class TimerThread:
                 self._wake()
 
     def _wake(self) -> None:
-        self._changed.notify()
+        with suppress(RuntimeError):  # it is already unlocked
+            self._wakeup.release()
         self._is_blocked = False
 
     def _sweep(self) -> None:
@@ -274,17 +232,25 @@ class TimerThread:
         self._sweep_at_size = max(self._SWEEP_SIZE_MIN, 2 * len(self._heap))
 
     def _run(self) -> None:
+        with self._mutex:
+            if self._is_claimed:
+                return
+            self._is_claimed = True
         while (action := self._next_action()) is not None:
             try:
                 action()
-            except Exception:
+            except BaseException:  # even Ctrl-C in a greenlet must not end all renewals
                 logger.exception("unexpected error in a lock timer")
             del action  # drop the reference to its hold
 
     def _next_action(self) -> Callable[[], None] | None:
         """Wait until a timer is due, and return its action. Return None if the thread must exit."""
-        with self._mutex:
-            while not self.is_stopping:
+        while True:
+            with self._mutex:
+                self._is_blocked = False
+                if self.is_stopping:
+                    self._is_running = self._is_claimed = False
+                    return None
                 now = clock()
                 if self._heap and self._heap[0][0] <= now:
                     timer = heapq.heappop(self._heap)[2]
@@ -293,8 +259,8 @@ class TimerThread:
                         return action
                     self._sweep()  # avoids a wakeup for each of many short holds
                     continue
+                if not self._wakeup.locked():  # an earlier wakeup, which is handled by now
+                    self._wakeup.acquire()
+                timeout_s = self._heap[0][0] - now if self._heap else -1
                 self._is_blocked = True
-                self._changed.wait(self._heap[0][0] - now if self._heap else None)
-                self._is_blocked = False
-            self._is_running = False
-            return None
+            self._wakeup.acquire(timeout=timeout_s)

@@ -290,11 +290,11 @@ class FakeRuntime:
     def from_any_thread(self, action: Callable[[], None]) -> Callable[[], None]:
         return action
 
-    def start(self, steps: Any, then: Callable[[], None]) -> FakeBackground:
-        return FakeBackground(self, steps, then)
+    def start(self, steps: Any) -> FakeBackground:
+        return FakeBackground(self, steps, lambda: None)
 
-    def start_renewal(self, steps: Any, then: Callable[[], None]) -> FakeBackground:
-        return self.start(steps, then)
+    def start_task(self, steps: Any, then: Callable[[], None]) -> FakeBackground:
+        return FakeBackground(self, steps, then)
 
     def push_connection(self) -> FakePushConnection:
         return self.pushes

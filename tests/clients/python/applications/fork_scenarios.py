@@ -103,7 +103,7 @@ def child_renews_and_detects_loss() -> None:
         return lock.lost.wait(DEADLINE_S)
 
     with resplock.Lock(client, f"{name}/parent", ttl=TTL_S) as parent:
-        assert not parent.lost.wait(TTL_S / 2)  # the parent now has a listener and an idle worker
+        assert not parent.lost.wait(TTL_S / 2)  # the parent now has a listener, and has renewed
         assert in_child(hold) == "True"
 
 

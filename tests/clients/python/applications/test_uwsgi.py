@@ -26,10 +26,13 @@ sys.modules["uwsgi"] = types.SimpleNamespace(worker_id=lambda: 0, mule_id=lambda
 sys.setswitchinterval(60)  # another thread runs only while this one blocks
 
 def print_timer_thread():
-    # A Condition has a waiter from the start of wait() until notify().
     frames = sys._current_frames()
     timers = [frames[each.ident] for each in threading.enumerate() if each.name == "resplock-timers"]
-    is_blocked = all(getattr(frame.f_locals["self"], "_waiters", None) for frame in timers)
+    is_blocked = all(
+        frame.f_code.co_name == "_next_action" and frame.f_locals["self"]._wakeup.locked()
+        and frame.f_locals["self"]._is_blocked
+        for frame in timers
+    )
     print("runnable" if not is_blocked else "blocked" if timers else "absent")
 
 client = redis.Redis(port=int(sys.argv[1]))

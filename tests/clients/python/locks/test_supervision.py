@@ -26,10 +26,10 @@ NO_THREAD = RuntimeError("can't start new thread")
 class ShortOfThreads(FakeRuntime):
     """Cannot start background work during its first 25 seconds."""
 
-    def start(self, steps: Any, then: Any) -> Any:
+    def start(self, steps: Any) -> Any:
         if self.now < 1025:
             raise NO_THREAD
-        return super().start(steps, then)
+        return super().start(steps)
 
 
 class TestThreadShortage:

@@ -524,15 +524,3 @@ def test_unexpected_exception_does_not_end_renewal() -> None:
     lock.acquire()
     runtime.advance(100.0)
     assert not lock.lost
-
-
-def test_renewal_that_cannot_start_is_retried_after_pause(monkeypatch: pytest.MonkeyPatch) -> None:
-    runtime = FakeRuntime(granted(), otherwise=renewed())
-    lock = FakeLock(runtime)
-    lock.acquire()
-    runtime.advance(5.0)
-    with monkeypatch.context() as patch:
-        patch.setattr(runtime, "start", lambda *_: 1 // 0)
-        runtime.advance(10.0)
-    runtime.advance(100.0)
-    assert not lock.lost

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import dis
+import logging
 import os
+import signal
 import sys
 import threading
 from types import FrameType
@@ -14,11 +16,12 @@ import redis
 
 import resplock
 from resplock.client.lock_base import new_id
+from resplock.client.protocol import logs
 from resplock.client.protocol.effects import Sleep, Steps
 from resplock.client.protocol.effects import clock as now
 from resplock.client.runtime import clients
 from resplock.client.runtime.sync_runtime import SyncRuntime
-from resplock.client.runtime.threads import TimerThread, WorkerPool, current_threads
+from resplock.client.runtime.threads import TimerThread, current_threads, start_daemon
 from tests.framework.process import ServerProcess
 from tests.framework.proxy import Proxy
 from tests.framework.waiting import DEADLINE_S, eventually
@@ -114,6 +117,30 @@ class TestTimers:
         assert done.wait(DEADLINE_S)
         assert "ZeroDivisionError" in caplog.text
 
+    def test_interrupted_timer_does_not_stop_others(self) -> None:
+        """With gevent, Ctrl-C is raised in whichever greenlet is running."""
+        done = threading.Event()
+        timers = TimerThread()
+        timers.add(now(), lambda: signal.default_int_handler(signal.SIGINT, None))
+        timers.add(now() + 0.01, done.set)
+        assert done.wait(DEADLINE_S)
+
+    def test_interrupted_start_leaves_one_timer_thread(self) -> None:
+        """Two would resume one renewal concurrently."""
+        threads: list[threading.Thread] = []
+
+        def start(name: str, work: Any) -> None:
+            threads.append(start_daemon(name, work))
+            if len(threads) == 1:
+                raise KeyboardInterrupt
+
+        timers, done = TimerThread(start), threading.Event()
+        with pytest.raises(KeyboardInterrupt):
+            timers.add(now(), lambda: None)
+        timers.add(now(), done.set)
+        assert done.wait(DEADLINE_S)
+        eventually(lambda: sum(each.is_alive() for each in threads) == 1)
+
     def test_all_threads_share_one_timer_thread(self) -> None:
         assert current_threads().timers is in_a_thread(current_threads).timers
 
@@ -137,31 +164,6 @@ def test_rule_gets_each_interrupt_that_arrives_between_two_steps(
 
     monkeypatch.setattr(clients, "stop_if_forked", interrupt)  # it runs after each effect
     assert SyncRuntime(redis.Redis()).run(rule()) == 3
-
-
-class TestWorkers:
-    def test_idle_worker_is_reused(self) -> None:
-        workers, done = WorkerPool(), []
-        for count in (1, 2, 3):
-            workers.start(lambda: done.append(threading.get_ident()))
-            eventually(lambda: len(workers) == 1)
-            assert len(done) == count
-        assert len(set(done)) == 1
-
-    def test_busy_worker_does_not_delay_new_job(self) -> None:
-        workers, go_on, done = WorkerPool(), threading.Event(), threading.Event()
-        workers.start(go_on.wait)
-        workers.start(done.set)
-        assert done.wait(DEADLINE_S)
-        go_on.set()
-
-    def test_idle_worker_exits_after_timeout(self) -> None:
-        workers = WorkerPool(idle_s=0.001)
-        threads: list[threading.Thread] = []
-        for count in (1, 2):
-            workers.start(lambda: threads.append(threading.current_thread()))
-            eventually(lambda: not any(each.is_alive() for each in threads))
-            assert (len(threads), len(workers)) == (count, 0)
 
 
 @pytest.mark.e2e
@@ -212,26 +214,58 @@ class TestLocks:
             assert not lock.lost.wait(3.2)
             assert lock.owned()
 
-    def test_stalled_renewals_share_one_thread(self, server: ServerProcess, name: str) -> None:
+    @pytest.mark.parametrize("command", [b"LOCK.RENEW", b"LOCK.GET"])
+    def test_stalled_renewals_and_polls_need_no_threads(
+        self, server: ServerProcess, name: str, command: bytes
+    ) -> None:
         """With a thread each, hundreds of renewals starved their machine during a failover."""
-        count, renewals = 50, bytearray()
+        count, sent = 50, bytearray()
 
-        def drop_renewals(data: bytes) -> bytes | None:
-            renewals.extend(data)
-            return b"" if b"LOCK.RENEW" in data else None
+        def drop(data: bytes) -> bytes | None:
+            sent.extend(data)
+            return b"" if command in data else None
 
         with Proxy([server.port]) as proxy, redis.Redis(port=proxy.port) as client:
             locks = [resplock.Lock(client, f"{name}/{n}", ttl=9.0) for n in range(count)]
             before = set(threading.enumerate())
+            for each in locks if command == b"LOCK.GET" else ():
+                each.on_contended(lambda _: None)
             assert all(each.acquire() for each in locks)
-            proxy.intercept = drop_renewals
-            eventually(lambda: renewals.count(b"LOCK.RENEW") >= count, "all renewals are pending")
+            proxy.intercept = drop
+            eventually(lambda: sent.count(command) >= count, "all commands are pending")
             started = [each.name for each in set(threading.enumerate()) - before]
             proxy.intercept = None
             proxy.disconnect()
             for each in locks:
                 each.release()
-        assert started.count("resplock-background") <= 2  # the other listens for lost locks
+        assert started.count("resplock-background") <= 1  # it listens for lost locks
+
+    def test_hung_server_and_blocked_log_handler_delay_no_other_lock(
+        self, server: ServerProcess, client: Any, name: str, monkeypatch: pytest.MonkeyPatch
+    ) -> None:
+        """A handler that writes to the network can hang in the same outage that it reports."""
+        is_blocked, may_continue, lost = threading.Event(), threading.Event(), []
+
+        def block(_: logging.LogRecord) -> None:
+            is_blocked.set()
+            may_continue.wait()
+
+        handler = logging.Handler()
+        monkeypatch.setattr(handler, "handle", block)
+        monkeypatch.setattr(logs.logger, "handlers", [handler])
+        logs.failed_renewal.reset()
+        with Proxy([server.port]) as proxy, redis.Redis(port=proxy.port) as hung:
+            doomed = resplock.Lock(hung, f"{name}/doomed", ttl=3.0)
+            doomed.on_lost(lost.append)
+            assert doomed.acquire()
+            proxy.intercept = lambda data: b"" if b"LOCK.RENEW" in data else None
+            try:
+                with resplock.Lock(client, f"{name}/healthy", ttl=3.0) as healthy:
+                    assert is_blocked.wait(DEADLINE_S)
+                    assert not healthy.lost.wait(3.2)
+                    assert lost
+            finally:
+                may_continue.set()
 
     def test_renewal_that_waits_for_extend_does_not_delay_others(
         self, server: ServerProcess, client: Any, name: str

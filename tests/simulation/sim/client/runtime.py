@@ -90,8 +90,8 @@ class SimSyncRuntime(_FaultPoints, SyncRuntime):
     def run(self, steps: Steps[Any]) -> Any:
         return super().run(self._with_fault_points(steps, asyncio.current_task()))
 
-    def start_renewal(self, steps: Steps[Any], then: Callable[[], None]) -> Any:
-        return super().start_renewal(self._with_fault_points(steps, None), then)
+    def start_task(self, steps: Steps[Any], then: Callable[[], None]) -> Any:
+        return super().start_task(self._with_fault_points(steps, None), then)
 
 
 @contextmanager

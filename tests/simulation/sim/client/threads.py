@@ -10,13 +10,11 @@ import asyncio
 import itertools
 import math
 import os
-import queue
 import random
 import select
 import socket
 import threading
 import time
-from collections import deque
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager, suppress
 from copy import copy
@@ -101,6 +99,9 @@ class _Lock:
         self._is_locked = True
         return is_free
 
+    def locked(self) -> bool:
+        return self._is_locked
+
     def release(self, *_: object) -> None:
         if not self._is_locked:
             raise RuntimeError("release unlocked lock")
@@ -108,37 +109,6 @@ class _Lock:
         self._waiters.wake()
 
     __enter__, __exit__ = acquire, release
-
-
-class _Condition:
-    """Ignores its mutex, because no thread switches while it holds that."""
-
-    def __init__(self, _mutex: object) -> None:
-        self._count = 0
-        self._waiters = _Waiters()
-
-    def notify(self) -> None:
-        self._count += 1
-        self._waiters.wake()
-
-    def wait(self, timeout: float | None) -> None:
-        count = self._count
-        _wait(lambda: self._count > count, timeout, self._waiters)
-
-
-class _Queue:
-    def __init__(self) -> None:
-        self._items: deque[Any] = deque()
-        self._waiters = _Waiters()
-
-    def put(self, item: Any) -> None:
-        self._items.append(item)
-        self._waiters.wake()
-
-    def get(self, timeout: float | None = None) -> Any:
-        if not _wait(lambda: self._items, timeout, self._waiters):
-            raise queue.Empty
-        return self._items.popleft()
 
 
 # --- sockets --------------------------------------------------------------------------------------
@@ -309,14 +279,12 @@ def simulated_threads(rng: random.Random, pid_of: Callable[[Any], int]) -> Itera
         threading,
         Thread=_Thread,
         Lock=_Lock,
-        Condition=_Condition,
         current_thread=asyncio.current_task,
         get_ident=lambda: id(asyncio.current_task()),
     )
     with pytest.MonkeyPatch.context() as patch:
         for module in (threads, sync_driver, sync_runtime):
             patch.setattr(module, "threading", fake_threading)
-        patch.setattr(threads, "queue", _Module(queue, Queue=_Queue))
         patch.setattr(sync_runtime, "time", _Module(time, sleep=_sleep))
         patch.setattr(sync_driver, "select", _Module(select, poll=lambda: _Poll(system)))
         sockets = _Module(socket, socket=_Socket, socketpair=system.socketpair)
