@@ -1,4 +1,4 @@
-"""The memory limit's checker distinguishes a command's effect from the overdue expiries that precede it."""
+"""The memory limit's checker tells overdue expiries from a command's effect, and new voters from old ones."""
 
 from __future__ import annotations
 
@@ -27,11 +27,16 @@ COMMANDS = [
 
 
 @pytest.fixture
-def log(monkeypatch):
+def voters():
+    return [SimpleNamespace(id="n1")]
+
+
+@pytest.fixture
+def log(monkeypatch, voters):
     """A log whose state exceeds the memory limit, and whose key A expires only when a command names it."""
     monkeypatch.setattr(limits, "EXPIRATIONS_PER_ENTRY", 0)
     memory, model = Simulation(1, knobs=Knobs()).memory, ModelChecker([A, B, C], has_others=False)
-    applier = SimpleNamespace(applied_configuration=SimpleNamespace(voters=()))
+    applier = SimpleNamespace(applied_configuration=SimpleNamespace(voters=voters))
     process = SimpleNamespace(node=SimpleNamespace(applier=applier))
 
     def check(entry, table):
@@ -62,3 +67,16 @@ def test_overdue_expiry_does_not_hide_missing_rollback(monkeypatch, log, command
     oom_command_is_not_rolled_back(monkeypatch)
     with pytest.raises(Violation, match="I43"):
         log.apply(b"c1", command, stamp_ms=100)
+
+
+def test_voter_must_keep_its_limit(log):
+    with pytest.raises(Violation, match="I44"):
+        log.apply(b"", ops.SetMemoryLimits(()))
+
+
+def test_rejoined_voter_may_lose_the_limit_of_its_earlier_membership(log, voters):
+    removed = voters.pop()
+    log.apply(b"c1", ops.Del(C))
+    voters.append(removed)
+    log.apply(b"", ops.SetMemoryLimits(()))
+    assert log.table.memory.limit_bytes == 0

@@ -159,6 +159,9 @@ class MemoryLimitScenario:
         if "corrupt" in simulation.knobs.faults:
             canary.set_key(self._shadow)  # it counts toward the replicas' estimates
         self._logged: dict[NodeId, ops.NodeMemoryLimit] = {}
+        self._voters_since_logged: set[NodeId] = set()
+        """The nodes that have been voters ever since the limits were last logged. Any other node may lose
+        its limit, even if it rejoins and is promoted while the next limits wait to be proposed."""
         self._exempt: set[NodeId] = set()
         self._limit_bytes = self._ceiling_bytes = 0
         self._unlimited: set[NodeId] = set()
@@ -215,6 +218,8 @@ class MemoryLimitScenario:
         self, process: Process, entry: AppliedEntry, table: LockTable, senders: Sequence[bytes] = ()
     ) -> None:
         """Check each command of an entry. senders: those of its leading commands, on which ties depend."""
+        voters = {member.id for member in process.node.applier.applied_configuration.voters}
+        self._voters_since_logged &= voters
         shadow = self._shadow
         shadow.raise_level(table.feature_level)  # first, because it can lower the usage
         shadow.reclaims_left = limits.TOKEN_KEYS_RECLAIMED_PER_ENTRY
@@ -244,7 +249,7 @@ class MemoryLimitScenario:
             is_new = _is_new_data(shadow, operation)
             shadow._apply_operation(operation, index)
             if isinstance(operation, ops.SetMemoryLimits):
-                self._follow_limits(process, operation, before_bytes)
+                self._follow_limits(voters, operation, before_bytes)
             elif self._limit_bytes and shadow.memory.used_bytes > before_bytes:
                 self._check_growth(operation, before_bytes, is_new)
         shadow.sender = b""
@@ -358,16 +363,16 @@ class MemoryLimitScenario:
             )
 
     def _follow_limits(
-        self, process: Process, operation: ops.SetMemoryLimits, before_bytes: int
+        self, voters: set[NodeId], operation: ops.SetMemoryLimits, before_bytes: int
     ) -> None:
         """Compute the enforced limit and the ceiling, independently of the state machine."""
         used_bytes, counted = self._shadow.memory.used_bytes, self._logged.keys() - self._exempt
         logged = {id: each for id, each in self._logged.items() if id in operation.unknown}
         logged |= {each.node: each for each in operation.voters}
-        voters = {member.id for member in process.node.applier.applied_configuration.voters}
-        if dropped := (self._logged.keys() & voters) - logged.keys() - self._unlimited:
+        required = self._logged.keys() & self._voters_since_logged
+        if dropped := required - logged.keys() - self._unlimited:
             raise Violation(f"I44: {operation} drops the limit of {' '.join(sorted(dropped))}")
-        self._logged = logged
+        self._logged, self._voters_since_logged = logged, set(voters)
         self._exempt = {
             id
             for id, each in logged.items()
