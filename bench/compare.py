@@ -22,7 +22,7 @@ from contextlib import ExitStack
 from functools import partial
 from pathlib import Path
 from subprocess import PIPE
-from typing import Any, Protocol, Self, TypeAlias, TypeVar
+from typing import Any, Protocol, Self, TypeAlias
 
 from bench.clients.go_libraries import GoLibraries
 from bench.clients.lockbench import (
@@ -63,9 +63,6 @@ class Labeled(Protocol):
 
     @property
     def label(self) -> str: ...
-
-
-LabeledT = TypeVar("LabeledT", bound=Labeled)
 
 
 class RunningLoad:
@@ -155,7 +152,9 @@ def measure_point(
     return [run(server, point) for server in take_turns(servers, point, rounds)]
 
 
-def take_turns(servers: Sequence[LabeledT], point: Point, rounds: int) -> Iterator[LabeledT]:
+def take_turns[LabeledT: Labeled](
+    servers: Sequence[LabeledT], point: Point, rounds: int
+) -> Iterator[LabeledT]:
     """Yield every server `rounds` times, reversing their order in each round, and show the progress."""
     for number in range(rounds):
         for server in servers if number % 2 == 0 else reversed(servers):
@@ -164,7 +163,7 @@ def take_turns(servers: Sequence[LabeledT], point: Point, rounds: int) -> Iterat
     progress("")
 
 
-def schedule(
+def schedule[LabeledT: Labeled](
     servers: Sequence[LabeledT], points: Sequence[Point], rounds: int
 ) -> Iterator[tuple[LabeledT, Point]]:
     """Yield the runs in order. Points with equal cycles in flight share their rounds, to be comparable."""

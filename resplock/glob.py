@@ -164,7 +164,9 @@ def _shift_and_matcher(elements: list[frozenset[int] | None]) -> Matcher:
         else:
             for byte in element:
                 includes[byte] |= bit
-    transitions = tuple(default_mask & ~refuse | take for take, refuse in zip(includes, excludes))
+    transitions = tuple(
+        default_mask & ~refuse | take for take, refuse in zip(includes, excludes, strict=True)
+    )
     accepted = 1 << positions
     min_length = positions
 

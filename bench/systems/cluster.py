@@ -7,7 +7,7 @@ import time
 from collections.abc import Callable
 from functools import partial
 from pathlib import Path
-from typing import Any, Generic, NamedTuple, Self, TypeVar
+from typing import Any, NamedTuple, Self
 
 from bench.clients.client import Client
 from bench.systems.security import Security
@@ -40,9 +40,6 @@ class Member(Server):
         raise NotImplementedError
 
 
-MemberT = TypeVar("MemberT", bound=Member)
-
-
 class Node(Resplock, Member):
     """A resplock server that is a member of a `Cluster`."""
 
@@ -60,11 +57,11 @@ class Node(Resplock, Member):
         try:
             with Client(self.connect(STATUS_TIMEOUT_S)) as client:
                 return status_of(client.call_map("RAFT.STATUS"))
-        except (OSError, BenchError):
+        except OSError, BenchError:
             return None
 
 
-class RaftCluster(Generic[MemberT]):
+class RaftCluster[MemberT: Member]:
     """A context manager that starts the nodes, waits for a leader, and stops the nodes on exit."""
 
     def __init__(self, label: str, nodes: list[MemberT]) -> None:

@@ -110,7 +110,7 @@ class EtcdNode(Member):
                 ]
             reply = self.post("maintenance/status", self._token)
             member_id, leader_id = reply["header"]["member_id"], reply.get("leader")
-        except (BenchError, KeyError):
+        except BenchError, KeyError:
             self._token = ""  # it may have expired
             return None
         return Status(

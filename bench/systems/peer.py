@@ -66,7 +66,7 @@ def parse_peer(text: str) -> ExternalServer:
     try:
         socket.inet_pton(socket.AF_INET, host)
         number = int(port)
-    except (OSError, ValueError):
+    except OSError, ValueError:
         number = 0
     if not name or name in ("redis", "resplock") or not 0 < number < 65536:
         raise argparse.ArgumentTypeError(

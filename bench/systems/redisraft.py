@@ -54,7 +54,7 @@ class RedisRaftNode(Member):
         try:
             with Client(self.connect(STATUS_TIMEOUT_S)) as client:
                 lines = client.call("INFO", "raft").decode().splitlines()
-        except (OSError, BenchError):
+        except OSError, BenchError:
             return {}
         return dict(line.removeprefix("raft_").split(":", 1) for line in lines if ":" in line)
 

@@ -142,7 +142,7 @@ def _open_temporary(file: Path) -> IO[bytes]:
                 if found.st_size:
                     copy.truncate(0)
                 return copy
-        except (BlockingIOError, FileNotFoundError):
+        except BlockingIOError, FileNotFoundError:
             pass  # another backup is using this file or has renamed it, so try the next name
         except BaseException:
             copy.close()

@@ -3,9 +3,8 @@
 from __future__ import annotations
 
 import math
-import sys
 from collections.abc import AsyncIterator, Coroutine, Iterator
-from typing import Any, Generic, NamedTuple, TypeVar
+from typing import Any, NamedTuple, Unpack
 
 from resplock.client.lock_base import LockBase
 from resplock.client.locks import AsyncLockBase, SyncLock
@@ -14,9 +13,6 @@ from resplock.client.protocol.effects import Args, PushConnection, Receive, Slee
 from resplock.client.protocol.options import Duration, LockOptions
 from resplock.client.protocol.retries import BACKOFF_MAX_S, COMMAND_ERRORS
 
-if sys.version_info >= (3, 11):  # used only in annotations, which are not evaluated
-    from typing import Unpack
-
 _CANDIDATE = "candidate"
 """The lock's metadata field that stores the leader's name."""
 _POLL_INTERVAL_S = 5.0
@@ -24,8 +20,6 @@ _POLL_INTERVAL_S = 5.0
 
 _UNKNOWN = object()
 """An observer's initial state, which differs from every leader and from None."""
-
-LostT = TypeVar("LostT")
 
 
 class Leader(NamedTuple):
@@ -38,7 +32,7 @@ class Leader(NamedTuple):
     version: int
 
 
-class _ElectionBase(LockBase[LostT], Generic[LostT]):
+class _ElectionBase[LostT](LockBase[LostT]):
     """The base class of Election and AsyncElection."""
 
     candidate: str

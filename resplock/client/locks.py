@@ -2,20 +2,16 @@
 
 from __future__ import annotations
 
-import sys
 from collections.abc import Callable, Coroutine, Sequence
 from functools import partial
 from types import TracebackType
-from typing import Any, Generic, Literal, TypeVar
+from typing import Any, Literal, Self, Unpack
 
 from resplock.client.lock_base import LockBase
 from resplock.client.protocol.commands import Name, Target
 from resplock.client.protocol.options import Duration, LockOptions, parse_options
 from resplock.client.runtime.async_runtime import AsyncLost, AsyncRuntime
 from resplock.client.runtime.sync_runtime import Lost, SyncRuntime
-
-if sys.version_info >= (3, 11):  # used only in annotations, which are not evaluated
-    from typing import Self, Unpack
 
 
 class SyncLock(LockBase[Lost]):
@@ -230,9 +226,6 @@ class AsyncLock(AsyncLockBase):
         super().__init__(redis, Target((name,)), ttl, options)
 
 
-AnyLock = TypeVar("AnyLock", SyncLock, AsyncLockBase)
-
-
 class Semaphore(SyncLock):
     """A distributed semaphore with `limit` permits. Each holder takes one or more permits.
 
@@ -291,7 +284,7 @@ class AsyncSemaphore(AsyncLockBase):
         super().__init__(redis, _semaphore(name, limit, permits, slot), ttl, options)
 
 
-class _RWLockBase(Generic[AnyLock]):
+class _RWLockBase[AnyLock: (SyncLock, AsyncLockBase)]:
     """The base class of RWLock and AsyncRWLock, which differ only in the lock class that they create."""
 
     _lock_class: Callable[..., AnyLock]

@@ -25,14 +25,13 @@ import weakref
 from collections.abc import Callable
 from contextlib import suppress
 from types import FrameType
-from typing import Any, Generic, TypeVar, Union
+from typing import Any, Union
 
 from resplock.client.call_sites import CallSite, stack
 from resplock.client.process import process_key
 from resplock.client.protocol.commands import Fields
 from resplock.client.protocol.hold import Hold
 
-LostT = TypeVar("LostT")
 Caller = Union[threading.Thread, "asyncio.Task[Any]"]
 
 _RECORDS_MAX = 100
@@ -63,7 +62,7 @@ class Attempt:
         return is_helper and record.sequence > self.sequence
 
 
-class HoldRecord(Generic[LostT]):
+class HoldRecord[LostT]:
     """One caller's hold, kept until its release, and the hold's `lost` flag, which outlives it."""
 
     __slots__ = (
@@ -131,7 +130,7 @@ class HoldRecord(Generic[LostT]):
         self.site, self.is_block = None, False
 
 
-class HoldRegistry(Generic[LostT]):
+class HoldRegistry[LostT]:
     """Maps the callers (threads or tasks) and the `with` blocks of one lock object to their holds."""
 
     def __init__(self, caller: Callable[[], Caller | None], *, is_shared: bool) -> None:
@@ -329,7 +328,7 @@ class HoldRegistry(Generic[LostT]):
         self._sweep_at_size = max(_RECORDS_MAX, 2 * self._size)
 
 
-def _may_take_over(own: HoldRecord[LostT] | None, other: HoldRecord[LostT]) -> bool:
+def _may_take_over[LostT](own: HoldRecord[LostT] | None, other: HoldRecord[LostT]) -> bool:
     """Return whether a caller whose last acquisition was `own` may use `other`, another caller's hold.
 
     A caller that has released its own hold must not end a running caller's hold by calling `release` again.
@@ -338,5 +337,5 @@ def _may_take_over(own: HoldRecord[LostT] | None, other: HoldRecord[LostT]) -> b
     return own is None or other.has_caller_exited or (own.is_pool_job and other.is_pool_job)
 
 
-def _unless_inherited(record: HoldRecord[LostT] | None) -> HoldRecord[LostT] | None:
+def _unless_inherited[LostT](record: HoldRecord[LostT] | None) -> HoldRecord[LostT] | None:
     return record if record is not None and record.is_from_this_process else None

@@ -12,11 +12,9 @@ from __future__ import annotations
 
 import os
 from collections.abc import Callable, Generator, Hashable
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from redis.exceptions import LockError
-
-Value = TypeVar("Value")
 
 _PID_RANGE = 1 << 32
 _fork_offset = 0
@@ -37,7 +35,7 @@ if hasattr(os, "register_at_fork"):  # Windows cannot fork
     os.register_at_fork(after_in_child=_count_fork)
 
 
-class PerProcess(Generic[Value]):
+class PerProcess[Value]:
     """A value that each process creates on first use. It needs no mutex, which a fork could copy locked."""
 
     def __init__(

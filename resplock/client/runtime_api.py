@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 from resplock.client.ownership import HoldRegistry
 from resplock.client.protocol.acquisition import Connections
@@ -11,11 +11,8 @@ from resplock.client.protocol.background import Scheduler
 from resplock.client.protocol.effects import Mutex, PushConnection
 from resplock.client.protocol.hold import Hold
 
-LostT = TypeVar("LostT")
-_Shared = TypeVar("_Shared")
 
-
-class Runtime(Scheduler, Connections, Protocol[LostT]):
+class Runtime[LostT](Scheduler, Connections, Protocol):
     """The operations that are implemented differently for threads and for asyncio."""
 
     def enable_discovery(self) -> None:
@@ -36,7 +33,7 @@ class Runtime(Scheduler, Connections, Protocol[LostT]):
     def push_connection(self) -> PushConnection:
         """Return a new push connection."""
 
-    def shared(self, kind: Callable[[], _Shared]) -> _Shared:
+    def shared[Value](self, kind: Callable[[], Value]) -> Value:
         """Return the instance of `kind` that all locks of this client share."""
 
     def hold_registry(self, *, thread_local: bool) -> HoldRegistry[LostT]:

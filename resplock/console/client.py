@@ -159,7 +159,7 @@ class ClusterClient:
             await self.execute_on(node, "PING")
         except Unreachable:
             return None
-        except (AuthFailed, Rejected):
+        except AuthFailed, Rejected:
             pass
         return node
 

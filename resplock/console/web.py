@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Sequence
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 from starlette.datastructures import MutableHeaders
@@ -12,8 +12,6 @@ from starlette.exceptions import HTTPException
 from starlette.requests import Request
 from starlette.responses import Response
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
-
-Body = TypeVar("Body", bound=msgspec.Struct)
 
 BODY_BYTES_MAX = 64 * 1024
 
@@ -81,7 +79,7 @@ async def handle_http_error(_: Request, error: Exception) -> Response:
     return json_response({"error": error.detail}, error.status_code)
 
 
-async def read_body(request: Request, kind: type[Body]) -> Body:
+async def read_body[Body: msgspec.Struct](request: Request, kind: type[Body]) -> Body:
     """Return the decoded JSON body of a request. Raises HTTPException.
 
     The content type must be application/json, which only a same-origin page can send.

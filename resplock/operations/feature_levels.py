@@ -19,13 +19,11 @@ replay of a script depends on it.
 from __future__ import annotations
 
 from functools import cache
-from typing import Any, Final, NamedTuple, TypeVar
+from typing import Any, Final, NamedTuple
 
 import msgspec
 
 from resplock import levels
-
-_Type = TypeVar("_Type", bound=type)
 
 
 class Since(NamedTuple):
@@ -37,7 +35,7 @@ class Since(NamedTuple):
     level: int
     feature: str = "this command"
 
-    def __call__(self, kind: _Type) -> _Type:
+    def __call__[Kind: type](self, kind: Kind) -> Kind:
         _BY_TYPE[kind] = self
         return kind
 

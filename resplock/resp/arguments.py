@@ -68,7 +68,7 @@ class Argument(msgspec.Struct, frozen=True):
         raise NotImplementedError
 
     @property
-    def parts(self) -> "tuple[Argument, ...]":
+    def parts(self) -> tuple[Argument, ...]:
         """The nested arguments of a `OneOf` or a `Block`."""
         return ()
 

@@ -9,7 +9,7 @@ import sys
 import time
 from collections.abc import Callable, Mapping
 from contextlib import ExitStack
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 from urllib.parse import quote
 
 from resplock.testing.launcher import ClusterError, Launcher
@@ -21,7 +21,6 @@ if TYPE_CHECKING:
 
 __all__ = ["Cluster", "ClusterError", "Node"]
 
-T = TypeVar("T")
 
 _HOST = "127.0.0.1"
 _NODES_MAX = 9
@@ -299,7 +298,7 @@ def _as_flags(settings: Mapping[str, object]) -> list[str]:
     return flags
 
 
-def _wait_for(poll: Callable[[], T | None], what: str, nodes: list[Node]) -> T:
+def _wait_for[T](poll: Callable[[], T | None], what: str, nodes: list[Node]) -> T:
     """Return the first true result of `poll`. Raises ClusterError, with the nodes' logs, on a timeout."""
     deadline = time.monotonic() + _TIMEOUT_S
     while not (result := poll()):

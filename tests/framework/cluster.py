@@ -61,7 +61,7 @@ class ClusterNode(ServerProcess):
         try:
             with self.wire(protocol=3, patience_s=STATUS_TIMEOUT_S) as wire:
                 reply = wire.call(*words)
-        except (OSError, ConnectionClosed):
+        except OSError, ConnectionClosed:
             return None
         if isinstance(reply, ErrorReply):
             return None

@@ -4,16 +4,13 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable
-from typing import TypeVar
-
-Value = TypeVar("Value")
 
 DEADLINE_S = 20.0
 """The default timeout, which allows for a busy machine."""
 _POLL_INTERVAL_S = 0.005
 
 
-def eventually(
+def eventually[Value](
     condition: Callable[[], Value], what: str = "", *, deadline_s: float = DEADLINE_S
 ) -> Value:
     """Poll until the function returns a true value, and return it. Fail after `deadline_s`."""

@@ -161,7 +161,7 @@ class Output:
             "open": current,
             "complete": report.is_complete and error is None,
             "nodes": [{"id": node, "status": status} for node, status in report.nodes.items()],
-            "gaps": [_to_json(dict(zip(gap_fields, gap))) for gap in report.gaps],
+            "gaps": [_to_json(dict(zip(gap_fields, gap, strict=False))) for gap in report.gaps],
             "notes": self._notes(),
             "error": error,
         }

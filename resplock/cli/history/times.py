@@ -7,7 +7,7 @@ typed back in. A time without a day is the latest such time, or for --until, the
 from __future__ import annotations
 
 import re
-from datetime import date, datetime, time, timedelta, timezone, tzinfo
+from datetime import UTC, date, datetime, time, timedelta, timezone, tzinfo
 from typing import NamedTuple
 
 import click
@@ -89,7 +89,7 @@ def _parse(text: str, now_ms: int, after_ms: int | None) -> Span:
 def _zone(match: re.Match[str]) -> tzinfo | None:
     """Return the time zone, or None for the local one."""
     if not match["sign"]:
-        return timezone.utc if match["zone"] else None
+        return UTC if match["zone"] else None
     offset = timedelta(hours=int(match["zone_hours"]), minutes=int(match["zone_minutes"] or 0))
     if offset >= _DAY:
         raise ValueError("the UTC offset must be less than 24 hours")
@@ -133,7 +133,7 @@ def _unix_ms(moment: datetime) -> int:
 
 
 def _local(unix_ms: int) -> datetime:
-    return datetime.fromtimestamp(unix_ms // 1000, timezone.utc).astimezone()
+    return datetime.fromtimestamp(unix_ms // 1000, UTC).astimezone()
 
 
 def _offset(moment: datetime) -> str:
@@ -150,7 +150,7 @@ def format_time(unix_ms: int, now_ms: int) -> str:
     """Return a local time, with its date unless it is today, and its offset if that is not implied."""
     try:
         moment, now = _local(unix_ms), _local(now_ms)
-    except (ValueError, OverflowError, OSError):  # PEXPIREAT accepts times beyond the year 9999
+    except ValueError, OverflowError, OSError:  # PEXPIREAT accepts times beyond the year 9999
         return f"@{unix_ms}"
     text = moment.strftime("%H:%M:%S" if moment.date() == now.date() else "%Y-%m-%d %H:%M:%S")
     first, second = (moment.replace(tzinfo=None, fold=fold).timestamp() for fold in (0, 1))

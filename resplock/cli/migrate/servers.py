@@ -50,7 +50,7 @@ class Server:
         self.side = side
         self.address = address
         self.db: int = address.arguments.get("db", 0)
-        arguments = address.pool_arguments(redis) | _FIXED_ARGUMENTS
+        arguments: dict[str, Any] = address.pool_arguments(redis) | _FIXED_ARGUMENTS
         self._connection: Any = redis.ConnectionPool(**arguments).make_connection()
 
     def __str__(self) -> str:

@@ -234,7 +234,7 @@ def run(
     naming.name_after(command[0])
     # The lock has its own retries and failover, so redis-py must report an error immediately.
     # A URL that is shared with an application may ask for decoded replies.
-    settings = {"retry": Retry(NoBackoff(), 0), "decode_responses": False}
+    settings: dict[str, Any] = {"retry": Retry(NoBackoff(), 0), "decode_responses": False}
     clients: list[Any] = [
         redis.Redis.from_pool(redis.ConnectionPool(**target.pool_arguments(redis) | settings))
         for target in get_targets()

@@ -46,7 +46,7 @@ class OnceMarker:
         try:
             # A client that waits for the marker's key, as if it were a lock, does not undo the success.
             is_marker = describes_marker(parse_lock_info(reply) | {"waiter_count": 0})
-        except (KeyError, TypeError, ValueError):
+        except KeyError, TypeError, ValueError:
             raise redis.ConnectionError(f"malformed reply to LOCK.GET: {reply!r:.100}") from None
         if not is_marker:
             raise redis.ResponseError(

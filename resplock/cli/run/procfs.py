@@ -35,7 +35,7 @@ def read_process(pid: int) -> Process | None:
     """Return a process, or None if it does not exist."""
     try:
         state, parent, group, *rest = _stat_fields(pid)
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return None
     return Process(pid, int(parent), int(group), state, int(rest[16]))
 

@@ -10,7 +10,7 @@ from contextlib import AsyncExitStack, ExitStack, contextmanager, suppress
 from contextvars import ContextVar
 from functools import partial, wraps
 from types import FunctionType, MethodType
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 from redis.exceptions import LockError
 
@@ -23,12 +23,10 @@ from resplock.client.locks import AsyncLock, AsyncLockBase, Lock, SyncLock
 from resplock.client.protocol.options import Duration, LockOptions, parse_options
 from resplock.client.runtime.async_driver import current_driver
 
-Function = TypeVar("Function", bound=Callable[..., Any])
-
 _current: ContextVar[_Call] = ContextVar("resplock.current_lock")
 
 
-def locked(
+def locked[Function: Callable[..., Any]](
     redis: Any,
     key: str | Callable[..., Any],
     ttl: Duration | None = 30.0,

@@ -13,11 +13,11 @@ from __future__ import annotations
 
 import dis
 import inspect
-import sys
+from annotationlib import Format
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from functools import partial
-from itertools import takewhile
+from itertools import pairwise, takewhile
 from types import CodeType, FunctionType, MethodType
 from typing import Any, NamedTuple
 
@@ -112,12 +112,8 @@ class Routes:
 
 def signature(function: Callable[..., Any]) -> inspect.Signature:
     """Return the signature of `function`, without evaluating its annotations."""
-    if sys.version_info >= (3, 14):
-        from annotationlib import Format
-
-        # The default format evaluates annotations, which may name a class that is not defined yet.
-        return inspect.signature(function, annotation_format=Format.FORWARDREF)
-    return inspect.signature(function)
+    # The default format evaluates annotations, which may name a class that is not defined yet.
+    return inspect.signature(function, annotation_format=Format.FORWARDREF)
 
 
 def _prepend(args: tuple[Any, ...], kwargs: dict[str, Any], given: Arguments) -> Arguments:
@@ -126,7 +122,7 @@ def _prepend(args: tuple[Any, ...], kwargs: dict[str, Any], given: Arguments) ->
 
 def _forward(names: tuple[str, ...], call: _Call, given: Arguments) -> Arguments:
     """Pass arguments through a wrapper whose positional parameters are `names`."""
-    own, rest = dict(zip(names, given.args)), given.args[len(names) :]
+    own, rest = dict(zip(names, given.args, strict=False)), given.args[len(names) :]
     named = {**own, **given.named} if call.is_by_name else given.named
     if call.skipped is None:  # the positions are unknown
         return Arguments((UNKNOWN,) * len(given.args), given.kwargs, named)
@@ -186,7 +182,9 @@ def _read_wrapper(wrapper: Any, wrapped: Any) -> tuple[tuple[str, ...], list[_Ca
 def _paths_to(wrapped: Any, wrapper: Any) -> Iterator[list[tuple[str, str]]]:
     """Yield the instructions with which the wrapper can load `wrapped`."""
     if is_a(wrapper, FunctionType):
-        for name, cell in zip(wrapper.__code__.co_freevars, wrapper.__closure__ or ()):
+        for name, cell in zip(
+            wrapper.__code__.co_freevars, wrapper.__closure__ or (), strict=False
+        ):
             with suppress(ValueError):  # the variable is not assigned yet
                 if cell.cell_contents is wrapped:
                     yield [(_LOAD, name)]
@@ -271,7 +269,7 @@ def _prepends_to(instructions: list[_Instruction], args: str, *, is_called: bool
     # The variables that are passed as `*name`. LOAD_CONST is left out, because it may start an index.
     unpacked = {
         each.value
-        for each, following in zip(instructions, instructions[1:])
+        for each, following in pairwise(instructions)
         if each.name == _LOAD and following.name in _AFTER_POSITIONAL[:3] and not is_called
     }
     for index, each in enumerate(instructions):

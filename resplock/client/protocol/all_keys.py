@@ -67,7 +67,7 @@ def release_all(
         commands = [release(name, owner, version) for name in names]
         replies = yield from _send_all(template._replace(attempts=attempts), commands)
         errors = []
-        for name, reply in zip(names[:], replies):
+        for name, reply in zip(names[:], replies, strict=False):
             kind = classify(reply) if isinstance(reply, Exception) else None
             if kind in (None, ErrorKind.HOLD_GONE):
                 gone = reply if kind and name not in in_doubt else gone

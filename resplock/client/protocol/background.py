@@ -11,12 +11,10 @@ from collections import deque
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from functools import partial
-from typing import Any, Generic, Protocol, TypeVar
+from typing import Any, Protocol
 
 from resplock.client.protocol.effects import Attempts, Dependencies, Send, Sleep, Steps
 from resplock.client.protocol.retries import COMMAND_ERRORS, RetryBackoff, is_node_error
-
-Item = TypeVar("Item")
 
 PENDING_MAX = 10_000
 """The number of commands in one queue. Further locks are left to expire."""
@@ -59,7 +57,7 @@ def start_when_possible(scheduler: Scheduler, start: Callable[[], object]) -> No
             scheduler.call_at(scheduler.clock() + _START_RETRY_S, again)
 
 
-class RetryQueue(Generic[Item]):
+class RetryQueue[Item]:
     """The commands of one client that no server has replied to. One rule sends them in order. Thread-safe."""
 
     def __init__(self) -> None:

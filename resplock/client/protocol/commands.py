@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from typing import Any, NamedTuple, Union
+from typing import Any, NamedTuple
 
 from redis.exceptions import ConnectionError
 
 from resplock.client.protocol.effects import Args
 
-Name = Union[str, bytes]
+Name = str | bytes
 Fields = dict[str, Any]
 
 
@@ -52,7 +52,7 @@ def fields(reply: Any) -> Fields:
     RESP3 yields a dict and RESP2 a flat list, with field names as bytes or str. Of the values, only `status`
     is decoded; owners are left unchanged.
     """
-    pairs = reply.items() if type(reply) is dict else zip(reply[::2], reply[1::2])
+    pairs = reply.items() if type(reply) is dict else zip(reply[::2], reply[1::2], strict=False)
     found = {
         name.decode("utf-8", "replace") if type(name) is bytes else name: value
         for name, value in pairs
@@ -85,7 +85,7 @@ def renewal_error(reply: Any, version: int) -> ConnectionError | None:
 def _fields_or_empty(reply: Any) -> Fields:
     try:
         return fields(reply)
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         return {}
 
 

@@ -13,13 +13,12 @@ import random
 import time
 from collections.abc import Callable, Generator
 from enum import IntEnum
-from typing import Any, NamedTuple, Protocol, TypeVar, Union
+from typing import Any, NamedTuple, Protocol
 
-Arg = Union[bytes, str, int]
+Arg = bytes | str | int
 Args = tuple[Arg, ...]
 """A command name and its arguments."""
 
-Result = TypeVar("Result")
 
 REPLY_TIMEOUT_S = 5.0
 """The reply timeout of a command that does not wait in a queue. A server without a leader replies
@@ -151,8 +150,8 @@ class Receive(NamedTuple):
     timeout_s: float
 
 
-Effect = Union[Send, SharedWait, Sleep, LockMutex, Receive]
-Steps = Generator[Effect, Any, Result]
+Effect = Send | SharedWait | Sleep | LockMutex | Receive
+type Steps[Result] = Generator[Effect, Any, Result]
 """A rule: a generator that yields effects and returns a `Result`."""
 
 

@@ -28,7 +28,7 @@ def warn(template: str, *args: object) -> None:
     try:
         context = copy_context()
         start_thread.get()("resplock-log", lambda: context.run(log))
-    except (LookupError, RuntimeError):  # it is not set, or no thread can be started
+    except LookupError, RuntimeError:  # it is not set, or no thread can be started
         log()
 
 

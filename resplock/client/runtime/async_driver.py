@@ -10,7 +10,7 @@ import weakref
 from collections.abc import AsyncIterator, Callable, Coroutine
 from contextlib import suppress
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 
 from redis.exceptions import ResponseError
 
@@ -19,8 +19,6 @@ from resplock.client.protocol.effects import clock
 from resplock.client.runtime.hooks import has_custom_io
 from resplock.client.runtime.pipeline import Pipeline, Request, Work
 from resplock.client.runtime.session import Session
-
-Result = TypeVar("Result")
 
 _READ_BYTES = 16384
 _CLOSE_TIMEOUT_S = 1.0
@@ -83,7 +81,7 @@ class AsyncDriver:
     def getaddrinfo(self, host: str, port: int, family: int) -> Any:
         return self.loop.getaddrinfo(host, port, family=family, type=socket.SOCK_STREAM)
 
-    def start_task(self, work: Coroutine[Any, Any, Result]) -> asyncio.Task[Result]:
+    def start_task[Result](self, work: Coroutine[Any, Any, Result]) -> asyncio.Task[Result]:
         task = self.loop.create_task(work)
         self._tasks[task] = False
         task.add_done_callback(self._tasks.pop)

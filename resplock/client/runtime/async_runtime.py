@@ -11,7 +11,7 @@ from contextlib import suppress
 from functools import partial
 from inspect import GEN_CLOSED, getgeneratorstate
 from types import SimpleNamespace
-from typing import Any, TypeVar
+from typing import Any
 
 from resplock.client.ownership import HoldRegistry
 from resplock.client.process import ForkedError, process_key
@@ -25,8 +25,6 @@ from resplock.client.runtime.clients import PoolState, RuntimeBase
 from resplock.client.runtime.driver import Driver, resolved
 from resplock.client.runtime.session import Session
 
-Result = TypeVar("Result")
-
 
 class AsyncLost(LostBase):
     """The value of `AsyncLock.lost`: a flag that becomes permanently true when the lock is lost.
@@ -37,7 +35,7 @@ class AsyncLost(LostBase):
     _future: asyncio.Future[None] | None = None
     """Created by the first call to `wait`."""
 
-    async def wait(self, timeout: Duration | None = None) -> bool:
+    async def wait(self, timeout: Duration | None = None) -> bool:  # noqa: ASYNC109
         """Wait until the lock is lost or `timeout` seconds have passed. Return whether the lock was lost."""
         if not self:
             future = self._future = self._future or asyncio.get_running_loop().create_future()
@@ -81,7 +79,7 @@ class AsyncRuntime(RuntimeBase):
                     pools.detach_inherited_streams(pool)
         return super().new_session(driver, states)
 
-    async def run(self, steps: Steps[Result]) -> Result:
+    async def run[Result](self, steps: Steps[Result]) -> Result:
         """Run a rule in this task, and return its result.
 
         If the task is canceled, the rule cleans up in a separate task, so that a second cancellation cannot
@@ -89,7 +87,9 @@ class AsyncRuntime(RuntimeBase):
         """
         return await self._run(steps)
 
-    async def _run(self, steps: Steps[Result], error: BaseException | None = None) -> Result:
+    async def _run[Result](
+        self, steps: Steps[Result], error: BaseException | None = None
+    ) -> Result:
         process = process_key()
         try:
             return await self.drive(steps, error)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 from contextvars import copy_context
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 
 from redis.exceptions import ConnectionError, RedisError, ResponseError, TimeoutError
 
@@ -21,7 +21,6 @@ from resplock.client.runtime.resp import for_packer
 from resplock.client.runtime.sync_driver import SyncDriver, run_in_background
 from resplock.client.runtime.threads import start_daemon
 
-Result = TypeVar("Result")
 Ask = Callable[[Args], Awaitable[Any]]
 """Sends a command, and returns its reply or the server's rejection."""
 
@@ -61,7 +60,7 @@ class Checkouts:
 
         await self._in_background(connect, until, dialing.TIMEOUT_S)
 
-    async def use(
+    async def use[Result](
         self, pool: Any, use: Callable[[Any, Ask], Awaitable[Result]], until: float
     ) -> Result:
         """Call `use` with the pool's next connection, and return its result."""
@@ -89,7 +88,7 @@ class Checkouts:
             start_daemon("resplock-io", partial(copy_context().run, run_in_background, work))
         return lambda: None
 
-    async def _in_background(
+    async def _in_background[Result](
         self, work: Callable[[], Awaitable[Result]], until: float, overrun_s: float
     ) -> Result:
         signal = self._driver.signal()
@@ -121,7 +120,7 @@ class Checkouts:
         result: Result = outcome
         return result
 
-    async def _use(
+    async def _use[Result](
         self, pool: Any, use: Callable[[Any, Ask], Awaitable[Result]], until: float
     ) -> Result:
         with tls.handshake(getattr(pool, "connection_class", None)):

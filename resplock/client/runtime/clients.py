@@ -18,7 +18,7 @@ import sys
 import weakref
 from collections.abc import Awaitable, Callable, Iterator
 from functools import partial
-from typing import Any, ClassVar, TypeVar
+from typing import Any, ClassVar, Self
 
 import redis
 import redis.asyncio
@@ -43,9 +43,6 @@ from resplock.client.runtime.pipeline import Signal
 from resplock.client.runtime.pool_checks import CheckedEndpoint, CheckedSession
 from resplock.client.runtime.pushes import PushConnection
 from resplock.client.runtime.session import Session
-
-Value = TypeVar("Value")
-RuntimeT = TypeVar("RuntimeT", bound="RuntimeBase")
 
 ORPHANS_MAX = 8
 _POOL_STATE, _LAST_POOL_STATE = "_resplock_pool", "_resplock_last_pool"
@@ -121,7 +118,7 @@ class RuntimeBase:
     def lock_mutex(self, mutex: Any) -> Awaitable[Any]:
         raise NotImplementedError
 
-    async def drive(self, steps: Steps[Value], error: BaseException | None = None) -> Value:
+    async def drive[Value](self, steps: Steps[Value], error: BaseException | None = None) -> Value:
         """Run a rule from its start, or resume it by throwing `error` into it.
 
         A cancellation leaves the rule suspended, and the caller must resume it.
@@ -202,7 +199,7 @@ class RuntimeBase:
                 pool.reset = partial(_on_reset, state, weak_method(pool, "reset"))
         return state
 
-    def for_background(self: RuntimeT) -> RuntimeT:
+    def for_background(self) -> Self:
         """Return a copy that does not keep the clients alive, so that it is noticed if they are dropped."""
         other = copy.copy(self)
         other._clients, other._pools = [], self._pools[:]
@@ -230,7 +227,7 @@ class RuntimeBase:
         """Return a new push connection. `subscription` is the command to send first on each connect."""
         return PushConnection(self.for_background().session, subscription)
 
-    def shared(self, kind: Callable[[], Value]) -> Value:
+    def shared[Value](self, kind: Callable[[], Value]) -> Value:
         """Return the instance of `kind` that all locks of the session share."""
         return self.session().shared(kind)
 

@@ -22,7 +22,7 @@ from contextlib import suppress
 from contextvars import Context, copy_context
 from enum import Enum, auto
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 
 from resplock.client.process import process_key
 from resplock.client.protocol.commands import fields, text
@@ -32,8 +32,7 @@ from resplock.client.runtime.driver import Driver
 from resplock.client.runtime.nodes import Endpoint, Node, peer_of
 from resplock.client.runtime.pipeline import Closed, Pipeline, Request
 
-Result = TypeVar("Result")
-Polling = Generator[None, None, Result]
+type Polling[Result] = Generator[None, None, Result]
 """A generator that yields whenever it must be resumed after _POLL_S."""
 
 INTERVAL_MIN_S = 2.0
@@ -175,7 +174,7 @@ def _is_leader(pipeline: Pipeline, until: float) -> Polling[bool]:
         yield
     try:
         return bool(replies) and text(fields(replies[0]).get("role")) == "master"
-    except (TypeError, ValueError):  # an error reply, or a malformed one
+    except TypeError, ValueError:  # an error reply, or a malformed one
         return False
 
 

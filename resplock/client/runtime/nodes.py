@@ -12,14 +12,13 @@ import itertools
 import weakref
 from collections.abc import Callable, Sequence
 from operator import attrgetter
-from typing import Any, TypeVar, Union
+from typing import Any
 
 from redis.exceptions import ConnectionError, MovedError, RedisClusterException
 
 from resplock.client.protocol.discovery import Address, MemberList
 
-EndpointT = TypeVar("EndpointT", bound="Endpoint")
-Peer = Union[Address, str]
+Peer = Address | str
 """A host and a port, or the path of a Unix socket."""
 
 _failure_sequence = itertools.count(1)
@@ -148,7 +147,7 @@ class Node:
         return (self.endpoint, self.name, self.ip) == (other.endpoint, other.name, other.ip)
 
 
-def next_endpoint(endpoints: Sequence[EndpointT]) -> EndpointT:
+def next_endpoint[EndpointT: "Endpoint"](endpoints: Sequence[EndpointT]) -> EndpointT:
     """Return the endpoint that failed least recently."""
     return min(endpoints, key=attrgetter("last_failure"))
 

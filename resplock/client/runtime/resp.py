@@ -20,7 +20,7 @@ try:
     import hiredis
 
     Push = hiredis.PushNotification
-except (ImportError, AttributeError):  # before version 3.2, a push looks like an array
+except ImportError, AttributeError:  # before version 3.2, a push looks like an array
     hiredis, Push = None, type("Push", (list,), {})
 
 parse_error: Callable[[str], Exception] = BaseParser.parse_error

@@ -11,7 +11,7 @@ import threading
 from collections import Counter
 from collections.abc import Callable
 from contextlib import suppress
-from typing import Any, TypeVar
+from typing import Any
 
 from redis.exceptions import (
     AuthenticationError,
@@ -39,8 +39,6 @@ from resplock.client.runtime.leader import LeaderSearch
 from resplock.client.runtime.pipeline import Pipeline, Request, Signal
 from resplock.client.runtime.resp import decode_strings
 
-Value = TypeVar("Value")
-
 WAKE_INTERVAL_S = 15.0
 """The shortest interval at which a waiter wakes to notice a fork."""
 WAKES_PER_S_MAX = 10
@@ -61,7 +59,7 @@ class Session:
         self._waiter_counts: Counter[Name] = Counter()
         self._mutex = threading.RLock()  # a signal handler may use a lock
 
-    def shared(self, kind: Callable[[], Value]) -> Value:
+    def shared[Value](self, kind: Callable[[], Value]) -> Value:
         """Return the session's only instance of `kind`."""
         found: Value | None = self.instances.get(kind)
         return self.instances.setdefault(kind, kind()) if found is None else found

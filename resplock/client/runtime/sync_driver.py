@@ -23,7 +23,7 @@ from collections.abc import Callable, Coroutine
 from contextlib import suppress
 from contextvars import copy_context
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 
 from redis.exceptions import RedisError, ResponseError
 
@@ -37,8 +37,6 @@ from resplock.client.runtime.pipeline import Pipeline, Request, Work
 from resplock.client.runtime.session import Session
 from resplock.client.runtime.threads import Threads, current_threads, raise_if_exiting
 
-Result = TypeVar("Result")
-
 _WOULD_BLOCK = (BlockingIOError, ssl.SSLWantReadError, ssl.SSLWantWriteError)
 _READ_BYTES = 32768
 """More than a TLS record, so that OpenSSL keeps no data that `poll` cannot see."""
@@ -51,7 +49,9 @@ _BLOCK_MAX_S = 60.0
 _EXIT_WAIT_S = 0.3
 
 
-def run_blocking(function: Callable[..., Coroutine[Any, Any, Result]], *args: Any) -> Result:
+def run_blocking[Result](
+    function: Callable[..., Coroutine[Any, Any, Result]], *args: Any
+) -> Result:
     """Call a coroutine function that awaits only this driver."""
     try:
         function(*args).send(None)

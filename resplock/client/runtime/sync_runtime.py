@@ -16,7 +16,7 @@ from contextlib import suppress
 from contextvars import copy_context
 from functools import partial
 from inspect import GEN_CLOSED, getgeneratorstate
-from typing import Any, TypeVar
+from typing import Any
 
 from resplock.client import uwsgi
 from resplock.client.ownership import HoldRegistry
@@ -30,8 +30,6 @@ from resplock.client.runtime.session import Session
 from resplock.client.runtime.sync_driver import SyncDriver, current_driver, run_blocking
 from resplock.client.runtime.sync_tasks import Task
 from resplock.client.runtime.threads import Timer, current_threads, start_daemon
-
-Result = TypeVar("Result")
 
 _MUTEX_POLL_MIN_S, _MUTEX_POLL_MAX_S = 0.005, 0.05
 _UNCANCELABLE = Timer(None)
@@ -76,7 +74,7 @@ class SyncRuntime(RuntimeBase):
             session.close()
         return close()
 
-    def run(self, steps: Steps[Result]) -> Result:
+    def run[Result](self, steps: Steps[Result]) -> Result:
         """Run a rule in this thread, and return its result."""
         try:
             return self._run(steps)
@@ -85,7 +83,7 @@ class SyncRuntime(RuntimeBase):
             if uwsgi.is_master():
                 current_driver().quiesce()
 
-    def _run(self, steps: Steps[Result], error: BaseException | None = None) -> Result:
+    def _run[Result](self, steps: Steps[Result], error: BaseException | None = None) -> Result:
         drive: Callable[..., Coroutine[Any, Any, Result]] = self.drive
         try:
             return run_blocking(drive, steps, error)

@@ -41,7 +41,7 @@ class Task:
         timeout.cancel()
         raise_if_forked(self._threads.key[0])
 
-    def __await__(self) -> Generator[None, None, None]:
+    def __await__(self) -> Generator[None]:
         yield
 
     def _step(self) -> None:

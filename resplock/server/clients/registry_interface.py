@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 from resplock.resp.replies import Encoders
 from resplock.resp.values import ErrorValue
@@ -23,10 +23,8 @@ from resplock.server.clients.turn_budget import TurnBudget
 from resplock.server.clients.write_window import WriteWindow
 from resplock.server.reporting.error_counts import ErrorCounts
 
-C = TypeVar("C", contravariant=True)
 
-
-class Registry(Protocol[C]):
+class Registry[C](Protocol):
     """The registry members that a connection of class `C` uses. `Clients` documents them."""
 
     errors: ErrorCounts

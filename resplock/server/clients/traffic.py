@@ -37,7 +37,7 @@ def _read_counters(client: Any) -> tuple[int, int] | None:
     try:
         info = client.getsockopt(socket.IPPROTO_TCP, _TCP_INFO, _TOTALS_OFFSET + _TOTALS.size)
         return _TOTALS.unpack_from(info, _TOTALS_OFFSET)
-    except (OSError, struct.error):  # QEMU's user-mode emulation returns only four bytes
+    except OSError, struct.error:  # QEMU's user-mode emulation returns only four bytes
         return None
 
 

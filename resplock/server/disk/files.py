@@ -114,7 +114,7 @@ def exists(path: Path) -> bool:
     """Return whether `path` exists. Raises OSError if that cannot be determined."""
     try:
         os.stat(path)
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return False
     return True
 
@@ -131,7 +131,7 @@ def find_files(directory: Path, pattern: str) -> list[Path]:
     """Return the matching entries of a directory, sorted. Raises OSError, unless it does not exist."""
     try:
         names = os.listdir(directory)
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return []
     return [directory / name for name in sorted(names) if fnmatchcase(name, pattern)]
 

@@ -134,7 +134,7 @@ def log_options(*, create: bool, write_buffer_bytes: int = WRITE_BUFFER_BYTES) -
 def _rocks_errors(path: Path, action: str) -> Iterator[None]:
     try:
         yield
-    except (AssertionError, StorageError):
+    except AssertionError, StorageError:
         raise
     except Exception as error:  # rocksdict raises nothing narrower
         raise _translate(path, action, str(error)) from error

@@ -16,7 +16,7 @@ import zlib
 from collections.abc import Callable
 from functools import partial
 from pathlib import Path
-from typing import Any, Generic, TypeVar, cast
+from typing import Any, cast
 
 import msgspec
 from msgspec.structs import replace
@@ -39,12 +39,10 @@ from resplock.server.disk.files import (
 )
 from resplock.server.disk.log_verification import REJOIN_ADVICE
 
-T = TypeVar("T")
-
 _READ_BYTES_MAX = 1 << 20
 
 
-class SmallFile(msgspec.Struct, Generic[T], frozen=True):
+class SmallFile[T](msgspec.Struct, frozen=True):
     """A file that is read and written whole. The methods take the data directory, and raise StorageError."""
 
     name: str
@@ -63,13 +61,13 @@ class SmallFile(msgspec.Struct, Generic[T], frozen=True):
                     raise StorageError(f"{path}: is not a regular file. {self.advice}")
                 with path.open("rb") as file:
                     data = file.read(_READ_BYTES_MAX)
-            except (FileNotFoundError, NotADirectoryError):
+            except FileNotFoundError, NotADirectoryError:
                 return None
         try:
             return self.codec[1](data)
         except UnsupportedFormat as error:
             raise UnsupportedFormat(f"{path}: {error}") from None
-        except (ValueError, RecursionError, msgspec.MsgspecError):
+        except ValueError, RecursionError, msgspec.MsgspecError:
             raise StorageError(f"{path}: is corrupt. {self.advice}") from None
 
     def write(self, directory: Path, contents: T) -> None:
@@ -98,7 +96,7 @@ def _crc(contents: Any) -> int:
     return zlib.crc32(msgspec.json.encode(replace(contents, crc32=0)))
 
 
-def _checked_json(
+def _checked_json[T](
     kind: type[T], newest: int
 ) -> tuple[Callable[[Any], bytes], Callable[[bytes], T]]:
     """Return the codec for a struct with the fields `crc32` and `format`, which is at most `newest`."""

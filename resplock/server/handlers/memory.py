@@ -22,7 +22,7 @@ def resident_bytes() -> int:
     """Return this process's resident memory, or its peak if /proc is unavailable."""
     try:
         pages = int(Path("/proc/self/statm").read_text().split()[1])
-    except (OSError, ValueError, IndexError):
+    except OSError, ValueError, IndexError:
         return peak_bytes()
     return pages * resource.getpagesize()
 

@@ -20,7 +20,7 @@ import sqlite3
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from pathlib import Path
-from typing import Any, Final, NamedTuple, TypeVar
+from typing import Any, Final, NamedTuple
 
 import msgspec
 
@@ -45,8 +45,6 @@ from resplock.state.journal.records import (
     WAITS,
     Gap,
 )
-
-T = TypeVar("T")
 
 HOUR_MS: Final = 60 * MINUTE_MS
 DAY_MS: Final = 24 * HOUR_MS
@@ -227,7 +225,7 @@ class Store:
         rows = self.connection.execute(sql, parameters).fetchall()
         return rows[0][0] if rows else None
 
-    def select(
+    def select[T](
         self, row_type: type[T], sql: str, parameters: Mapping[str, object] | Sequence[object] = ()
     ) -> list[T]:
         """Return a statement's rows in any order. It must have a column for each field of `row_type`."""

@@ -81,7 +81,7 @@ def stored_address(directory: Path) -> Address | None:
     try:
         found = CLUSTER.read(directory)
         return None if found is None or found.me is None else parse_address(address_of(found.me))
-    except (ConfigError, StorageError):  # a corrupt file is reported when the node starts
+    except ConfigError, StorageError:  # a corrupt file is reported when the node starts
         return None
 
 

@@ -139,7 +139,7 @@ class MembershipConflictDetector:
             if error.rejection.code == RejectionCode.PASSWORD and is_open:
                 self._accept(claim)
             return
-        except (Unreachable, ValueError):
+        except Unreachable, ValueError:
             return  # no evidence either way; the claimant's next handshake starts another check
         if reply.cluster_id != claim.cluster_id or self._rivals.ignores_claim(reply):
             return

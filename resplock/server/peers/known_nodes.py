@@ -231,7 +231,7 @@ class KnownNodes:
         is_joining = not (id or self._members)
         try:
             peer_hello = await self._peers.probe(host, port, None if is_joining else id)
-        except (Unreachable, ValueError):
+        except Unreachable, ValueError:
             return
         if is_joining and self._members:
             return  # the log has provided the members in the meantime

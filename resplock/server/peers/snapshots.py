@@ -369,7 +369,7 @@ class _IncomingSnapshot:
         """
         try:
             table = load_state(snapshot_files.read(self._directory, meta))
-        except (CorruptSnapshot, UnsupportedFormat):
+        except CorruptSnapshot, UnsupportedFormat:
             self.remove()
             raise
         with storage_errors(self._path, "sync the received snapshot"):

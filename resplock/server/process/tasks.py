@@ -5,10 +5,6 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import Callable
-from typing import ParamSpec, TypeVar
-
-_Arguments = ParamSpec("_Arguments")
-_Result = TypeVar("_Result")
 
 
 def raise_task_error(task: asyncio.Task[None]) -> None:
@@ -17,11 +13,11 @@ def raise_task_error(task: asyncio.Task[None]) -> None:
         task.result()
 
 
-async def in_thread(
-    function: Callable[_Arguments, _Result],
-    *args: _Arguments.args,
-    **kwargs: _Arguments.kwargs,
-) -> _Result:
+async def in_thread[**Arguments, Result](
+    function: Callable[Arguments, Result],
+    *args: Arguments.args,
+    **kwargs: Arguments.kwargs,
+) -> Result:
     """Call a function in a worker thread. If this task is canceled, still wait for the call to finish."""
     call = asyncio.ensure_future(asyncio.to_thread(function, *args, **kwargs))
     try:

@@ -67,7 +67,7 @@ def parse_pem(pem: str) -> list[ChainCertificate]:
     for text in _CERTIFICATE.findall(pem):
         try:
             found.append(_parse_der(ssl.PEM_cert_to_DER_cert(text)))
-        except (ValueError, IndexError):
+        except ValueError, IndexError:
             if not found:
                 raise
     if not found:

@@ -21,7 +21,7 @@ from bisect import bisect_left, bisect_right
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import chain
 from operator import attrgetter
-from typing import Any, Final, Generic, Protocol, TypeVar, final
+from typing import Any, Final, Protocol, final
 
 from resplock import limits
 
@@ -49,11 +49,8 @@ class Indexable(Protocol):
     def memory_bytes(self) -> int: ...
 
 
-Item = TypeVar("Item", bound=Indexable)
-
-
 @final
-class _Block(Generic[Item]):
+class _Block[Item: Indexable]:
     """Consecutive holds, with the key and the end time of each. The lists are never modified."""
 
     __slots__ = ("ends_ms", "holds", "keys")
@@ -65,7 +62,7 @@ class _Block(Generic[Item]):
 
 
 @final
-class HoldIndex(Sequence[Item]):  # noqa: PLW1641 - `__eq__` alone makes it unhashable
+class HoldIndex[Item: Indexable](Sequence[Item]):  # noqa: PLW1641 - `__eq__` alone makes it unhashable
     """A sequence of holds, indexed by owner and by end time.
 
     Each hold has an integer key that is stable until the index is rebuilt. Private mutating methods are
@@ -317,14 +314,14 @@ def _minimum(ends_ms: list[int]) -> int:
     return least
 
 
-def _sum_bytes(holds: Sequence[Item]) -> int:
+def _sum_bytes[Item: Indexable](holds: Sequence[Item]) -> int:
     total = 0
     for hold in holds:
         total += hold.memory_bytes
     return total
 
 
-def _sum_permits(holds: Iterable[Item]) -> dict[int, int]:
+def _sum_permits[Item: Indexable](holds: Iterable[Item]) -> dict[int, int]:
     totals: dict[int, int] = {}
     for hold in holds:
         kind = hold.kind
@@ -335,7 +332,7 @@ def _sum_permits(holds: Iterable[Item]) -> dict[int, int]:
 # --- queries on either representation ------------------------------------------------------------
 
 
-def lookup(holds: Sequence[Item], lookup_key: bytes) -> list[Item]:
+def lookup[Item: Indexable](holds: Sequence[Item], lookup_key: bytes) -> list[Item]:
     """Return the holds that have this `lookup_key`, in order."""
     if type(holds) is HoldIndex:
         keys = holds._keys_of(lookup_key)
@@ -345,7 +342,7 @@ def lookup(holds: Sequence[Item], lookup_key: bytes) -> list[Item]:
     return [hold for hold in holds if hold.lookup_key == lookup_key]
 
 
-def find_version(holds: Sequence[Item], version: int) -> Item | None:
+def find_version[Item: Indexable](holds: Sequence[Item], version: int) -> Item | None:
     """Return the hold with this fencing token, or None. Not for cooldown holds, which are unsorted."""
     if type(holds) is HoldIndex:
         block_index = bisect_right(holds._blocks, version, key=_first_version)
@@ -354,11 +351,11 @@ def find_version(holds: Sequence[Item], version: int) -> Item | None:
     return holds[position] if position < len(holds) and holds[position].version == version else None
 
 
-def _first_version(block: _Block[Item]) -> int:
+def _first_version[Item: Indexable](block: _Block[Item]) -> int:
     return block.holds[0].version
 
 
-def earliest_end_ms(holds: Sequence[Item]) -> int:
+def earliest_end_ms[Item: Indexable](holds: Sequence[Item]) -> int:
     """Return the earliest end time of these holds; 0 if none expires."""
     first_ms = _NEVER
     if type(holds) is HoldIndex:
@@ -370,24 +367,26 @@ def earliest_end_ms(holds: Sequence[Item]) -> int:
     return 0 if first_ms == _NEVER else first_ms
 
 
-def due(holds: Sequence[Item], until_ms: int) -> list[Item]:
+def due[Item: Indexable](holds: Sequence[Item], until_ms: int) -> list[Item]:
     """Return the holds that end by `until_ms`, in order."""
     if type(holds) is HoldIndex:
         return [holds._at(key) for key in holds._keys_due(until_ms)]
     return [hold for hold in holds if 0 < hold.ends_ms <= until_ms]
 
 
-def permits_by_kind(holds: Sequence[Item]) -> dict[int, int]:
+def permits_by_kind[Item: Indexable](holds: Sequence[Item]) -> dict[int, int]:
     """Return the total permits of each `kind` of hold that is present. The caller must not modify it."""
     return holds.permits_by_kind if type(holds) is HoldIndex else _sum_permits(holds)
 
 
-def memory_bytes(holds: Sequence[Item]) -> int:
+def memory_bytes[Item: Indexable](holds: Sequence[Item]) -> int:
     """Return the total estimated size of these holds."""
     return holds.memory_bytes if type(holds) is HoldIndex else _sum_bytes(holds)
 
 
-def without_shared_blocks(holds: Sequence[Item], others: Sequence[Item]) -> Sequence[Item]:
+def without_shared_blocks[Item: Indexable](
+    holds: Sequence[Item], others: Sequence[Item]
+) -> Sequence[Item]:
     """Return `holds` without the blocks that it shares with `others`, an earlier or later copy of it."""
     if type(holds) is not HoldIndex or type(others) is not HoldIndex:
         return holds
@@ -399,12 +398,12 @@ def without_shared_blocks(holds: Sequence[Item], others: Sequence[Item]) -> Sequ
 # --- updates of either representation ------------------------------------------------------------
 
 
-def indexed(holds: Sequence[Item]) -> Sequence[Item]:
+def indexed[Item: Indexable](holds: Sequence[Item]) -> Sequence[Item]:
     """Return the holds as a tuple or a `HoldIndex`, depending on their count."""
     return tuple(holds) if len(holds) < limits.HOLDS_INDEXED_MIN else HoldIndex(holds)
 
 
-def appended(holds: Sequence[Item], added: Sequence[Item]) -> Sequence[Item]:
+def appended[Item: Indexable](holds: Sequence[Item], added: Sequence[Item]) -> Sequence[Item]:
     """Return the holds followed by `added`."""
     if type(holds) is not HoldIndex or len(added) > 1 + len(holds) // _REBUILD_DIVISOR:
         return indexed((*holds, *added))
@@ -414,7 +413,7 @@ def appended(holds: Sequence[Item], added: Sequence[Item]) -> Sequence[Item]:
     return copy
 
 
-def replaced(holds: Sequence[Item], old: Item, new: Item) -> Sequence[Item]:
+def replaced[Item: Indexable](holds: Sequence[Item], old: Item, new: Item) -> Sequence[Item]:
     """Return the holds with `new` in place of `old`. Both must have the same permits and kind."""
     if type(holds) is HoldIndex:
         copy = HoldIndex(holds)
@@ -424,7 +423,7 @@ def replaced(holds: Sequence[Item], old: Item, new: Item) -> Sequence[Item]:
     return (*holds[:position], new, *holds[position + 1 :])
 
 
-def removed(holds: Sequence[Item], gone: Sequence[Item]) -> Sequence[Item]:
+def removed[Item: Indexable](holds: Sequence[Item], gone: Sequence[Item]) -> Sequence[Item]:
     """Return the holds that are not in `gone`. To remove several, fencing tokens must be unique."""
     if len(gone) == len(holds):
         return ()
@@ -437,7 +436,9 @@ def removed(holds: Sequence[Item], gone: Sequence[Item]) -> Sequence[Item]:
     return tuple([hold for hold in holds if hold.version not in versions])
 
 
-def split_due(holds: Sequence[Item], until_ms: int) -> tuple[list[Item], Sequence[Item]]:
+def split_due[Item: Indexable](
+    holds: Sequence[Item], until_ms: int
+) -> tuple[list[Item], Sequence[Item]]:
     """Partition the holds into those that end by `until_ms` and the rest."""
     if type(holds) is HoldIndex:
         keys = holds._keys_due(until_ms)

@@ -8,7 +8,7 @@ the keys of a dict, which the garbage collector does not need to traverse, unlik
 from __future__ import annotations
 
 from collections.abc import Iterable, KeysView
-from typing import Any, Generic, Protocol, TypeAlias, TypeVar
+from typing import Any, Protocol, TypeAlias
 
 from resplock.operations import ClientId
 from resplock.types import LockName, NodeId
@@ -23,11 +23,7 @@ class Sortable(Protocol):
     def __lt__(self, other: Any, /) -> bool: ...
 
 
-Key = TypeVar("Key")
-Member = TypeVar("Member", bound=Sortable)
-
-
-class MultiMap(Generic[Key, Member]):
+class MultiMap[Key, Member: Sortable]:
     """A multimap from keys to sets of members. Keys without members are removed."""
 
     __slots__ = ("_members",)
@@ -95,7 +91,7 @@ class MultiMap(Generic[Key, Member]):
         return members if isinstance(members, dict) else (members,)
 
 
-class ClientMultiMap(MultiMap[ClientId, Member]):
+class ClientMultiMap[Member: Sortable](MultiMap[ClientId, Member]):
     """A multimap keyed by client that also counts its clients per node incarnation."""
 
     __slots__ = ("incarnations",)

@@ -21,7 +21,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from heapq import heapify, heappop, heappush
-from typing import Final, Generic, TypeVar, final
+from typing import Final, final
 
 from resplock import limits
 from resplock.types import LockName
@@ -35,15 +35,12 @@ _SMALL_BUCKET_SHIFT: Final = 3
 """A bucket smaller than 1/2^3 of the heap is pushed name by name. A larger one rebuilds the heap."""
 
 
-Name = TypeVar("Name", LockName, int)
-
-
 def _no_deadline(_: object) -> int:
     return 0
 
 
 @final
-class Timers(Generic[Name]):
+class Timers[Name: (LockName, int)]:
     """Timers that track at most one deadline per name."""
 
     __slots__ = (

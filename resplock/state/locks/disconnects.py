@@ -48,7 +48,7 @@ def clients_of_gone_node(clients: Iterable[ClientId], operation: NodeGone) -> li
     )
 
 
-def clean_up_disconnected(store: Store, index: int) -> Generator[None, None, None]:
+def clean_up_disconnected(store: Store, index: int) -> Generator[None]:
     """End the waits and tied holds of disconnected clients, in pieces. Work beyond the `store.expiries_left`
     budget continues in later entries.
 

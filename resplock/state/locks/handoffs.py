@@ -73,7 +73,7 @@ def _promote_next(
     return first
 
 
-def promote_deferred(store: Store, index: int) -> Generator[None, None, None]:
+def promote_deferred(store: Store, index: int) -> Generator[None]:
     """Stop deferring handoffs, and perform those that were deferred, in pieces."""
     pending = deque(store.deferred_handoffs or ())
     store.deferred_handoffs = None

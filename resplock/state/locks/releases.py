@@ -109,9 +109,7 @@ def expire_overdue(store: Store, name: LockName, index: int) -> None:
         promote(store, (name,), index, store.clock_ms + 1)
 
 
-def expire_overdue_together(
-    store: Store, names: Sequence[LockName], index: int
-) -> Generator[None, None, None]:
+def expire_overdue_together(store: Store, names: Sequence[LockName], index: int) -> Generator[None]:
     """Process overdue expiries and timeouts in pieces, until none is left on any of these locks.
 
     A waiter for several locks links them, so an expiry on one lock can grant another one. Such a grant is

@@ -57,7 +57,8 @@ class StoredQueueEntry(QueueEntry, frozen=True, gc=False, array_like=True):
         if not options.at_least_ms and not options.wants_slot:
             options = AcquireOptions(*astuple(options)[: len(AcquireOptions.__struct_fields__)])
         fields = {name: getattr(self, name) for name in QueueEntry.__struct_fields__}
-        return QueueEntry(**fields | {"options": options})
+        fields["options"] = options
+        return QueueEntry(**fields)
 
 
 class WaitersChunk(msgspec.Struct, frozen=True, array_like=True, tag=4):

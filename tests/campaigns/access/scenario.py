@@ -65,7 +65,7 @@ class Probe:
     def next_code(self) -> str:
         try:
             reply = self._wire.receive()
-        except (ConnectionClosed, ConnectionError, ssl.SSLError):
+        except ConnectionClosed, ConnectionError, ssl.SSLError:
             return CLOSED
         return reply.code if isinstance(reply, ErrorReply) else OK
 
@@ -309,5 +309,5 @@ def _unless_closed(attempt: Callable[[], bool]) -> bool:
     """Return False if a node closes the connection, as it does for a login that preceded its first users."""
     try:
         return attempt()
-    except (ConnectionClosed, ConnectionError):
+    except ConnectionClosed, ConnectionError:
         return False

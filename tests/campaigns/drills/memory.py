@@ -230,7 +230,7 @@ def running(cluster: FloodedCluster) -> Iterator[None]:
     try:
         cluster.start()
         yield
-    except (AssertionError, ConnectionClosed, OSError):
+    except AssertionError, ConnectionClosed, OSError:
         for node in cluster.nodes:
             print(f"--- {node.id} (running: {node.running})\n{node.log()[-3000:]}")  # noqa: T201
         raise

@@ -143,7 +143,7 @@ class Client(Thread):
                                 wire,
                                 [self._draw() for _ in range(self._rng.choice(PIPELINE_DEPTHS))],
                             )
-                except (OSError, ConnectionClosed):
+                except OSError, ConnectionClosed:
                     self._stopped.wait(_RETRY_DELAY_S)
         except Exception as error:  # noqa: BLE001 - raised where the thread is joined
             self.failure = error

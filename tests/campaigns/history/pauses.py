@@ -288,7 +288,7 @@ class Pauses:
             try:
                 replies = pipeline.execute(raise_on_error=False)[: len(released)]
                 self.cycles += sum(not isinstance(each, Exception) for each in replies)
-            except (redis.RedisError, OSError):
+            except redis.RedisError, OSError:
                 clients.append(clients.pop(0))
         self.cycles_per_s = self.cycles / (time.monotonic() - started)
         for client in clients:

@@ -10,7 +10,6 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, closing, contextmanager
 from functools import partial
 from pathlib import Path
-from typing import TypeVar
 
 from bench.systems.slow_syncs import SlowDisk
 from tests.campaigns.drills.memory import call
@@ -28,7 +27,6 @@ _POLL_INTERVAL_S = 0.1
 _AFTERMATH_S = 6
 """Longer than the leader takes to release a failed node's ONCLOSE locks."""
 _RECOVERY_DEADLINE_S = 120
-_ClientT = TypeVar("_ClientT", bound=Client)
 
 
 class Site:
@@ -161,7 +159,9 @@ class Site:
         for node in self.nodes:
             self._add_client(Candidate, Candidate.__name__, node)
 
-    def _add_client(self, kind: Callable[..., _ClientT], label: str, node: ClusterNode) -> _ClientT:
+    def _add_client[ClientT: Client](
+        self, kind: Callable[..., ClientT], label: str, node: ClusterNode
+    ) -> ClientT:
         nodes = [node, *(each for each in self.nodes if each is not node)]
         with ExitStack() as cleanup:
             name = f"{security.KEY_PREFIX}{label}:{node.id}:{next(self._serials)}"

@@ -14,7 +14,7 @@ import urllib.request
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import pytest
 import yaml
@@ -24,8 +24,6 @@ from tests.campaigns.kubernetes import programs
 from tests.campaigns.kubernetes.chart import PRODUCTION_VALUES
 from tests.campaigns.kubernetes.checker import Event, Impact, longest_gap_s, violations
 from tests.campaigns.kubernetes.images import CURRENT_TAG, REPOSITORY
-
-Value = TypeVar("Value")
 
 DIRECT = urllib.request.build_opener(urllib.request.ProxyHandler({}))
 IMAGE = f"{REPOSITORY}:{CURRENT_TAG}"
@@ -55,7 +53,9 @@ def documented(text: str, page: str = "kubernetes.md") -> str:
     return block
 
 
-def until(condition: Callable[[], Value], what: str, deadline_s: float = _DEADLINE_S) -> Value:
+def until[Value](
+    condition: Callable[[], Value], what: str, deadline_s: float = _DEADLINE_S
+) -> Value:
     """Poll until the function returns a true value, and return it."""
     deadline = time.monotonic() + deadline_s
     while not (value := condition()):

@@ -140,7 +140,7 @@ def can_connect(context: ssl.SSLContext, address: str) -> bool:
         ):
             client.sendall(b"PING\r\n")
             return client.recv(100).startswith(b"-NOAUTH")
-    except (ssl.SSLError, ConnectionError):
+    except ssl.SSLError, ConnectionError:
         return False
 
 

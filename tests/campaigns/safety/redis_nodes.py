@@ -120,7 +120,7 @@ class RedisNode(RedisServer):
         try:
             with Wire(self.port, host=self.host, patience_s=STATUS_TIMEOUT_S) as wire:
                 reply = wire.call(*words)
-        except (OSError, ConnectionClosed):
+        except OSError, ConnectionClosed:
             return None
         return None if isinstance(reply, ErrorReply) else reply
 

@@ -120,7 +120,7 @@ class ResplockNodes:
         def read() -> list[State]:
             try:
                 return [holds_at(self.leader())]
-            except (OSError, ValueError):  # a timeout, or an error reply during an election
+            except OSError, ValueError:  # a timeout, or an error reply during an election
                 return []
 
         state = eventually(read, "a reply to LOCK.LIST", deadline_s=RECOVERY_DEADLINE_S)[0]

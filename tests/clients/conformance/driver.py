@@ -211,7 +211,7 @@ class Driver:
                 self._record("<", line)
                 try:
                     self._handle({**json.loads(line), "at": time.monotonic()})
-                except (ValueError, KeyError, TypeError):
+                except ValueError, KeyError, TypeError:
                     self._record("!", "that line is not a valid event")
                     break
         with self._changed:

@@ -92,7 +92,7 @@ class Client(Thread):
         try:
             while not self.stopped:
                 self._batch()
-        except (ConnectionClosed, ConnectionError):
+        except ConnectionClosed, ConnectionError:
             pass
         except Exception as error:  # noqa: BLE001 - raised where the thread is joined
             self.failure = error

@@ -76,7 +76,7 @@ class Link:
                 sent += self.socket.send(view[sent : sent + 1_000_000])
             except BlockingIOError:
                 continue
-            except (BrokenPipeError, ConnectionResetError):
+            except BrokenPipeError, ConnectionResetError:
                 return sent
             finally:
                 self.socket.settimeout(DEADLINE_S)

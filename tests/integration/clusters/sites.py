@@ -54,7 +54,7 @@ class Site:
         try:
             with node.wire(protocol=3, password=self.password) as wire:
                 fields = by_field(wire.call("RAFT.HEALTH"))
-        except (OSError, ConnectionClosed):
+        except OSError, ConnectionClosed:
             return {}
         return {name: value.decode() for name, value in fields.items() if type(value) is bytes}
 

@@ -62,7 +62,7 @@ def holding(node: ClusterNode, key: str = "k") -> Iterator[Wire]:
 def is_open(holder: Wire) -> bool:
     try:
         holder.call("PING")
-    except (ConnectionClosed, ConnectionError):
+    except ConnectionClosed, ConnectionError:
         return False
     return True
 
@@ -146,7 +146,7 @@ def test_repeated_client_alive_does_not_keep_cut_off_holder(deployment: Deployme
         def is_closed() -> bool:
             try:
                 return holder.call("CLIENT", "ALIVE", 9000, "holder") != "OK"
-            except (ConnectionClosed, ConnectionError):
+            except ConnectionClosed, ConnectionError:
                 return True
 
         eventually(is_closed)

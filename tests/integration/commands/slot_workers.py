@@ -47,7 +47,7 @@ def work(path: Path, seed: str, ports: list[int]) -> None:
                         file.write(f"{number} {version} {at_us}\n")
                         time.sleep(0.02)
                     file.write(f"{number} {version} -1\n")
-            except (redis.RedisError, OSError):
+            except redis.RedisError, OSError:
                 continue
 
 

@@ -55,7 +55,7 @@ def test_haproxy_routes_around_killed_leader(
             try:
                 with Wire(bind) as wire:
                     reply = wire.call("LOCK.ACQUIRE", "kept", "me", "TTL", 600_000)
-            except (OSError, ConnectionClosed):
+            except OSError, ConnectionClosed:
                 return None
             return None if isinstance(reply, ErrorReply) else by_field(reply)["version"]
 

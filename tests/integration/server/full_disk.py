@@ -21,6 +21,6 @@ def fill_disk(server: ServerProcess, locks_max: int) -> dict[str, int]:
                 replies = wire.pipeline(*[("LOCK.ACQUIRE", key, OWNER, "TTL", 0) for key in keys])
                 for key, reply in zip(keys, map(by_field, replies), strict=True):
                     granted[key] = reply["version"]
-        except (ConnectionClosed, ConnectionError):
+        except ConnectionClosed, ConnectionError:
             return granted
     raise AssertionError(f"the disk is not full after {locks_max} locks")

@@ -85,7 +85,7 @@ class Client:
         key = f"key{next(self._numbers)}"
         try:
             is_acknowledged = node.call("SET", key, "v" * size_bytes) == "OK"
-        except (OSError, ConnectionClosed):
+        except OSError, ConnectionClosed:
             return False
         if is_acknowledged:
             self.acknowledged.append(key)

@@ -5,13 +5,10 @@ from __future__ import annotations
 import math
 from collections.abc import Hashable, Iterable, Sequence
 from dataclasses import dataclass
-from typing import Any, Generic, Protocol, TypeVar
-
-State = TypeVar("State")
-Step = TypeVar("Step")
+from typing import Any, Protocol
 
 
-class Space(Protocol[State, Step]):
+class Space[State, Step](Protocol):
     """A system under test. `after` and `check` report a violation by raising AssertionError."""
 
     def initial(self) -> State: ...
@@ -46,7 +43,7 @@ class Outcome:
 
 
 @dataclass(frozen=True)
-class Search(Generic[State, Step]):
+class Search[State, Step]:
     """A state space and its bounds. The search only stops at the end of a level, or at a violation."""
 
     name: str

@@ -17,7 +17,7 @@ import subprocess
 import tempfile
 from dataclasses import dataclass, field, replace
 from pathlib import Path
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from tests import ROOT
 
@@ -25,10 +25,8 @@ SPEC = ROOT / "spec"
 IS_THOROUGH = bool(os.environ.get("RESPLOCK_THOROUGH"))
 """Whether to use the full bounds, as `make spec` does."""
 
-_T = TypeVar("_T")
 
-
-def bound(ci: _T, full: _T) -> _T:
+def bound[T](ci: T, full: T) -> T:
     """Choose between the small value that CI uses and the value for `make spec`."""
     return full if IS_THOROUGH else ci
 

@@ -24,7 +24,7 @@ from __future__ import annotations
 import re
 from collections import Counter, deque
 from collections.abc import Callable, Iterable, Sequence
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 import structlog
 
@@ -45,7 +45,6 @@ from resplock.server.clients.messaging.pubsub import Outbox, PubSub, Subscriber,
 from resplock.types import DB_PREFIXES, LockName, key_of
 
 logger = structlog.get_logger()
-T = TypeVar("T")
 
 _KEYSPACES = {head.removesuffix(b":"): db for db, head in enumerate(KEYSPACE_PREFIXES)}
 _KEYEVENTS = {head.removesuffix(b":"): db for db, head in enumerate(KEYEVENT_PREFIXES)}
@@ -379,14 +378,14 @@ class _Prefixes:
                 self.by_end.pop(self._offset + length, None)
 
 
-def _set_membership(names: set[T], name: T, add: bool) -> None:
+def _set_membership[T](names: set[T], name: T, add: bool) -> None:
     if add:
         names.add(name)
     else:
         names.discard(name)
 
 
-def _update_counts(counts: Counter[T], items: Iterable[T], add: bool) -> None:
+def _update_counts[T](counts: Counter[T], items: Iterable[T], add: bool) -> None:
     """Increment or decrement the count of each item, removing items that reach 0."""
     for item in items:
         counts[item] += 1 if add else -1

@@ -91,7 +91,7 @@ class Deployment:
         def forwards() -> bool:
             try:
                 Wire(port, tls=self.cluster["n1"].tls).close()
-            except (OSError, ConnectionClosed):
+            except OSError, ConnectionClosed:
                 return False
             return True
 
@@ -113,7 +113,7 @@ class Deployment:
                 with node.wire(password="") as wire:
                     wire.call("AUTH", node.user, node.password)  # fails until the users are loaded
                     return wire.call("EXISTS", "any") == 0
-            except (OSError, ConnectionClosed):
+            except OSError, ConnectionClosed:
                 return False
 
         for node in self.cluster:

@@ -39,7 +39,7 @@ class Worker:
     def _call(self, verb: str, lock: str, ttl_s: float = _TTL_S) -> bool:
         try:
             return self._adapter.ask(self.name, verb, lock, ttl_s, _CALL_TIMEOUT_S)
-        except (queue.Empty, OSError):
+        except queue.Empty, OSError:
             self._stopping.set()  # a late reply would be mistaken for that of the next call
             raise LibraryError(f"no reply to `{verb} {lock}`") from None
 

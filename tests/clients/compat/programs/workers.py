@@ -6,7 +6,7 @@ import threading
 import time
 from collections import Counter
 from collections.abc import Callable
-from typing import Any, Protocol, TypeVar
+from typing import Any, Protocol
 
 from telling import ask, described
 
@@ -16,8 +16,6 @@ ROUNDS, AFTER_S = 10, 3.0
 """The number of grants of each lock between two faults, and how long work continues after a fault."""
 STILL_S_MAX = 10.0
 PATIENCE_S = 30.0
-
-Value = TypeVar("Value")
 
 
 class Hands(Protocol):
@@ -143,7 +141,7 @@ class Workers:
             self._last[key] = version, hands
 
 
-def insist(what: Callable[[], Value], errors: Counter[str]) -> Value:
+def insist[Value](what: Callable[[], Value], errors: Counter[str]) -> Value:
     """Retry an idempotent call until it succeeds, and count the errors."""
     until = time.monotonic() + PATIENCE_S
     while True:

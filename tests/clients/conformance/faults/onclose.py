@@ -29,7 +29,7 @@ def send(port: int, *command: object) -> tuple[Wire, object]:
         wire = Wire(port, patience_s=_PATIENCE_S)
         try:
             return wire, wire.call(*command)
-        except (OSError, ConnectionClosed):
+        except OSError, ConnectionClosed:
             wire.close()
 
 

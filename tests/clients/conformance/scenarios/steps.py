@@ -3,14 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Any, TypeVar
+from typing import Any
 
 from tests.clients.conformance.clients import Feature
 from tests.clients.conformance.driver import TIMEOUT_S, Driver, Job
 from tests.clients.conformance.harness import Scenario, Trial, wait_until
 from tests.clients.conformance.servers import Setup
-
-Play = TypeVar("Play", bound=Callable)
 
 SCENARIOS: dict[str, Scenario] = {}
 
@@ -28,7 +26,7 @@ PASSWORD = "p@ss:w/rd%41 +#?é"
 """It has each kind of character that a URL must encode."""
 
 
-def scenario(
+def scenario[Play: Callable](
     *needs: Feature, is_exclusive: bool = False, is_secure: bool = False, **setup: Any
 ) -> Callable[[Play], Play]:
     """Register a scenario for the clients that have these features. See `Setup` for the other arguments."""

@@ -28,7 +28,7 @@ def spans_of(write, example=EXAMPLE):
     exporter.clear()
     try:
         exec(example, {"write": write, "order": "order"})
-    except (resplock.LockTimeoutError, resplock.LockNotOwnedError):
+    except resplock.LockTimeoutError, resplock.LockNotOwnedError:
         pass
     return exporter.get_finished_spans()
 

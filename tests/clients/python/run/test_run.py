@@ -1169,6 +1169,6 @@ def _runs(pid: int) -> bool:
     """Return whether a process is running. In a container without an init, ended orphans stay as zombies."""
     try:
         stat = Path(f"/proc/{pid}/stat").read_bytes()
-    except (FileNotFoundError, ProcessLookupError):
+    except FileNotFoundError, ProcessLookupError:
         return False
     return stat.rpartition(b")")[2].split()[0] != b"Z"

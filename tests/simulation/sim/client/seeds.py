@@ -165,5 +165,5 @@ async def _observe(app: Application) -> None:
     while not app.cluster.faults.is_stopped:
         try:
             await asyncio.wait_for(observe(), 4)
-        except (RedisError, TimeoutError):
+        except RedisError, TimeoutError:
             await asyncio.sleep(0.1)
