@@ -553,7 +553,7 @@ class _Parser:
         body = self._block()
         # Both creating and calling a function take time for each parameter and upvalue.
         binding_cost = self._variables_cost(len(parameters) + len(scope.upvalues) // 4)
-        body.cost += binding_cost + max(scope.size - 1 - LOCALS_MAX, 0) // _SLOTS_PER_STEP
+        body.cost += binding_cost + max(scope.size - LOCALS_MAX, 0) // _SLOTS_PER_STEP
         self._expect("end")
         assert scope.outer is not None
         self._scope, self._loop_depth = scope.outer, loops

@@ -96,6 +96,14 @@ def test_error_costs_steps_for_each_unwound_frame() -> None:
     assert run_counted(source % "error('x')")[1] > run_counted(source % "return 1")[1] + 1_000
 
 
+@pytest.mark.parametrize(("slots", "steps"), [(231, 0), (232, 1), (263, 1), (264, 2)])
+def test_call_costs_step_for_every_32_slots_beyond_200(slots: int, steps: int) -> None:
+    """Step counts decide which scripts are aborted, so they must equal those of earlier releases."""
+    source = "local function f() if false then %s end end f()"
+    base_steps = run_counted(source % "")[1]
+    assert run_counted(source % ("do local a end " * slots))[1] == base_steps + steps
+
+
 def test_nested_library_calls_count_toward_depth_limit() -> None:
     """`pcall(pcall, pcall, ...)` nests without any script function."""
     source = "local t = {} for i = 1, 4000 do t[i] = pcall end return pcall(unpack(t))"
