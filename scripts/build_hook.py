@@ -58,7 +58,7 @@ def full_package() -> WheelBuilder:
 def reject_python(problem: str | None) -> None:
     """Fail the build if there is a problem. The installer would only report a missing dependency."""
     if problem:
-        sys.exit(f"resplock: {problem}. The server needs {check_python.SUPPORTED}.")
+        sys.exit(f"resplock: {problem}. The server needs CPython {check_python.VERSION}.")
 
 
 def prebuilt_modules() -> Path | None:

@@ -10,16 +10,16 @@ from importlib import import_module
 from pathlib import Path
 
 _PROJECT = (Path(__file__).resolve().parent.parent / "pyproject.toml").read_text("utf-8")
-_OLDEST, _TOO_NEW = map(int, re.findall(r'requires-python = ">=3\.(\d+),<3\.(\d+)"', _PROJECT)[0])
-OLDEST, NEWEST = f"3.{_OLDEST}", f"3.{_TOO_NEW - 1}"
-SUPPORTED = f"CPython {OLDEST} to {NEWEST}"
+_MINOR = int(re.findall(r'requires-python = ">=3\.(\d+),', _PROJECT)[0])
+VERSION = f"3.{_MINOR}"
+"""The one version of Python that runs the server."""
 
 
 def version_problem() -> str | None:
     """Return why this Python's version is not supported, or None."""
-    if sys.version_info < (3, _OLDEST):
+    if sys.version_info < (3, _MINOR):
         return f"Python {platform.python_version()} is too old"
-    if sys.version_info >= (3, _TOO_NEW):
+    if sys.version_info >= (3, _MINOR + 1):
         return f"Python {platform.python_version()} is too new: rocksdict has no wheels for it"
     return None
 

@@ -36,6 +36,8 @@ jobs:
       - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none
+      - name: Install the server's Python, which Debian lacks
+        run: micromamba create --yes --prefix "$PWD/.tools/python" --override-channels --channel conda-forge "python=$(cat .python-version)"
       - run: for tool in go node; do "scripts/fetch-$tool"; done >>"$GITHUB_PATH"
       - run: ${{ inputs.command }}
         timeout-minutes: 340 # GitHub cancels a job after 360, without its logs

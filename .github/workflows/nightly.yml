@@ -17,7 +17,7 @@ jobs:
           - conformance deployments
           - compat-production compat redis-suites recipes python-versions
           - compat-redisson
-          - newest-python lowest-versions arm64
+          - lowest-versions arm64
           - drills kubernetes
           - installs
     uses: ./.github/workflows/gates.yml

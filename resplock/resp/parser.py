@@ -114,8 +114,7 @@ match_inline_argument = re.compile(
 ).match
 """Match one argument of an inline command: an unquoted part, then at most one final quoted part.
 
-Matching takes linear time, because no byte can match two parts of the pattern. (Possessive quantifiers would
-make that explicit, but Python 3.11.2 matches them incorrectly.)
+Matching takes linear time, because no byte can match two parts of the pattern.
 """
 
 replace_escapes = re.compile(rb"\\(?:x([0-9a-fA-F]{2})|(.))", re.DOTALL).sub

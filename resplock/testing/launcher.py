@@ -51,13 +51,9 @@ class Launcher:
         }
         environment["PYTHONPATH"] = os.pathsep.join(map(os.path.abspath, server.search_path))
         environment["RESPLOCK_BIN"] = server.executable
-        # Remove the working directory from the search path, as -P does from Python 3.11 on.
-        program = (
-            "import sys; sys.path[:] = filter(None, sys.path); "
-            f"import {__name__} as launcher; launcher.main()"
-        )
+        program = f"import {__name__} as launcher; launcher.main()"
         self._process = subprocess.Popen(
-            [sys.executable, "-c", program, str(self.directory), str(self._owner_pid)],
+            [sys.executable, "-P", "-c", program, str(self.directory), str(self._owner_pid)],
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
             env=environment,

@@ -17,7 +17,7 @@ _INSTALL_PACKAGE = (
     "'#subdirectory=client'."
 )
 _SET_VARIABLE = (
-    "install the full resplock package in another environment, on Python 3.11 to 3.14, and set "
+    "install the full resplock package in another environment, on Python 3.14, and set "
     "RESPLOCK_BIN to the path of its `resplock` executable."
 )
 
@@ -54,7 +54,7 @@ def _find_executable() -> str:
         return os.path.abspath(path)
     if name:
         advice = f"RESPLOCK_BIN is {name!r}, which is not an executable: {_SET_VARIABLE}"
-    elif (3, 11) <= sys.version_info < (3, 15):
+    elif sys.version_info < (3, 15):
         advice = f"{_INSTALL_PACKAGE} Alternatively, {_SET_VARIABLE}"
     else:
         advice = f"The server does not run on this Python, so {_SET_VARIABLE}"

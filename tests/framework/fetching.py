@@ -170,7 +170,9 @@ def _install_from_conda_forge(origin: Conda, place: Path) -> Fetched:
     client = next(filter(None, map(shutil.which, ("micromamba", "mamba", "conda"))), None)
     if client is None:
         raise CannotFetch("micromamba, which fetches it from conda-forge, is not installed")
-    channel = ("--override-channels", "--channel", "conda-forge")
+    channel = ["--override-channels", "--channel", "conda-forge"]
+    if origin.platform:
+        channel += ["--platform", origin.platform, "--no-pyc"]  # its Python does not run here
     _client([client, "create", "--yes", "--prefix", str(place), *channel, origin.package], ROOT)
     return Fetched(place / "bin", place)
 

@@ -80,6 +80,8 @@ class Conda(NamedTuple):
 
     package: str
     """Pinned as name=version."""
+    platform: str = ""
+    """Another platform than this machine's, such as linux-aarch64. Needs micromamba or mamba."""
 
     @property
     def pinned(self) -> tuple[str, str]:

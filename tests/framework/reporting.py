@@ -1,6 +1,6 @@
 """A pytest plugin that writes a JUnit report into the directory TEST_REPORTS, for scripts/gates.
 
-This module also runs on Python 3.9, for `make python-versions`.
+This module also runs without the server's dependencies, for `make python-versions`.
 """
 
 import os

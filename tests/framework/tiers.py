@@ -6,7 +6,7 @@ A test's tier is its closest tier marker: on its parameters, function, class or 
 Importing every test module takes longer than most tiers should, so a file is collected only if its text or
 its directory allows a selected tier. A tier marker must therefore be written in the file that it applies to.
 
-This module also runs on Python 3.9, for `make python-versions`.
+This module also runs without the server's dependencies, for `make python-versions`.
 """
 
 from __future__ import annotations

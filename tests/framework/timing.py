@@ -3,7 +3,7 @@
 The workers of pytest-xdist share a readers-writer lock. A `timing` test holds it exclusively, and any other
 test holds it shared. The `timing` tests are moved to the end, so that the other workers seldom have to drain.
 
-This module also runs on Python 3.9, for `make python-versions`.
+This module also runs without the server's dependencies, for `make python-versions`.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """Options and helpers that all subcommands share.
 
-The client-only package includes these modules, so they run on Python 3.9 and import no server code.
+The client-only package includes these modules, so they import no server code.
 
     connection.py    options for connecting to a node, with urls.py, target.py and client_certificates.py
     parameters.py    parameter types, and options for secrets

@@ -106,7 +106,7 @@ def _run_eagerly(coroutine: Coroutine[asyncio.Future[Any], None, None]) -> None:
     """Run a coroutine until it awaits a future, and continue it when that future is done.
 
     A task would start one event loop iteration later, which delays a new connection by a whole sync on a slow
-    disk. Python 3.11 has no eager tasks.
+    disk.
     """
     try:
         future = coroutine.send(None)

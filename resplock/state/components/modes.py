@@ -1,7 +1,7 @@
 """The modes of a lock.
 
 Pure. This is a module of its own so that it is compiled. Compiled code then loads a member such as
-`Mode.HASH` directly, whereas Python 3.11 calls a descriptor, which is written in Python, for each use.
+`Mode.HASH` directly, instead of looking it up in the class for each use.
 """
 
 from __future__ import annotations

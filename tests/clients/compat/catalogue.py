@@ -209,7 +209,7 @@ LOCK_LIBRARIES = (
         _lock_library(each.library, origin=each.origin)
         for each in (POTTERY, REDLOCK, REDLOCK_PY, DJANGO_REDIS)
     ),
-    # With Sentinel it needs Python 3.10: it passes coroutines to asyncio.wait.
+    # Its Sentinel support passes coroutines to asyncio.wait, which rejects them.
     _lock_library("aioredlock", "aioredlock==0.7.3", "redis==8.1.0", modes=BOTH_SIZES),
     _lock_library("celery-once", "celery-once==3.0.1", "redis==8.1.0", modes=BOTH_SIZES),
     _lock_library("dogpile.cache", "dogpile.cache==1.5.0", "redis==8.1.0", modes=EACH_WAY),

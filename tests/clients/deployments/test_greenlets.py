@@ -20,7 +20,7 @@ pytestmark = [
 ]
 
 GEVENT_FORK_ERROR = "TypeError: _ThreadHandle._set_done() takes no keyword arguments"
-"""From Python 3.13 on, gevent prints this in a child if any thread was started before the patch."""
+"""gevent prints this in a child if any thread was started before the patch."""
 
 
 @pytest.mark.parametrize(

@@ -2,9 +2,9 @@
 
 usage: .venv/bin/python -m tests.clients.python_versions [--python VERSION]... [PYTEST_ARGUMENT]...
 
-The default versions are the oldest that the client supports, 3.10 and the newest. An interpreter comes from
-PATH, or else from conda-forge, and gets a virtual environment in .tools/pythons with the newest packages that
-support it. A version that cannot be installed counts as a failure.
+The default is the newest release, which cannot run the server. An interpreter comes from PATH, or else
+from conda-forge, and gets a virtual environment in .tools/pythons with the newest packages that support it.
+A version that cannot be installed counts as a failure.
 """
 
 from __future__ import annotations
@@ -18,9 +18,9 @@ from tests import ROOT
 from tests.framework.fetching import CannotFetch, find_interpreter
 from tests.framework.process import environment
 
-VERSIONS = ("3.9", "3.10", "3.15")
+VERSIONS = ("3.15",)
 PACKAGES = (
-    *("redis", "hiredis", "click", "async-timeout"),
+    *("redis", "hiredis", "click"),
     *("pytest", "pytest-asyncio", "pytest-timeout", "pytest-xdist"),
     *("fastapi", "httpx", "django", "flask", "celery", "valkey", "wrapt"),
 )
@@ -58,7 +58,7 @@ def run_tests(python: Path, arguments: list[str]) -> bool:
     """Run the tests that `arguments` name, or else all of the client's. Return whether they passed."""
     has_paths = any(word.startswith("tests/") for word in arguments)
     command = [
-        *(python, "-m", "pytest", "-c", Path(__file__).with_name("client_only.ini")),
+        *(python, "-m", "pytest", "-p", f"{__package__}.client_only", "-p", "no:cacheprovider"),
         *(
             f"--rootdir={ROOT}",
             f"--confcutdir={ROOT / _TESTS}",

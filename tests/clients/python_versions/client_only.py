@@ -20,6 +20,10 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 def pytest_configure(config: pytest.Config) -> None:
     forking.PYTHON = config.getoption("--server-python")
     process.ForkedProcess = _start
+    # Tests fork beside the client's threads on purpose. From Python 3.15 on, this can become an error.
+    config.addinivalue_line(
+        "filterwarnings", "ignore:This process .* is multi-threaded:DeprecationWarning"
+    )
 
 
 def _start(arguments: Sequence[str], *, stdout: Any, **options: Any) -> Any:

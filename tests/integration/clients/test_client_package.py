@@ -1,8 +1,7 @@
-"""The client-only package runs without the server package, including on older Pythons."""
+"""The client-only package runs without the server package, also on a Python that is too new for it."""
 
 from __future__ import annotations
 
-import os
 import re
 import shutil
 import subprocess
@@ -13,10 +12,11 @@ import pytest
 
 from resplock import __version__
 from tests import ROOT
+from tests.framework.fetching import find_interpreter
 from tests.framework.process import ServerProcess, environment
 
 PIP = ("-m", "pip", "--disable-pip-version-check")
-NEEDED = {"async-timeout", "click", "redis", "resplock"}
+NEEDED = {"click", "redis", "resplock"}
 BYTES_MAX = 12 << 20
 PROGRAM = """
 import asyncio, sys, redis, redis.asyncio, resplock
@@ -35,16 +35,6 @@ async def main():
 asyncio.run(main())
 print(*[getattr(resplock, name) and name for name in resplock.__all__])
 """
-
-
-def python(series: str) -> str | None:
-    """Return the path of a Python of this series, from the system or pyenv; None if there is none."""
-    own = Path(os.environ.get("PYENV_ROOT", Path.home() / ".pyenv")) / "versions"
-    found = [shutil.which(f"python{series}"), *sorted(own.glob(f"{series}.*/bin/python"))]
-    for program in filter(None, found):  # a pyenv shim can exist for a version that is not active
-        if not subprocess.run([program, "--version"], capture_output=True).returncode:
-            return str(program)
-    return None
 
 
 @pytest.fixture(scope="module")
@@ -68,14 +58,11 @@ def package(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 @pytest.mark.slow
 @pytest.mark.timeout(180)  # fetches redis-py and click
-@pytest.mark.parametrize("series", ["3.9", "3.10", f"3.{sys.version_info.minor}"])
+@pytest.mark.parametrize("series", ["3.14", "3.15"])
 def test_client_package_works_without_server_package(
     series: str, package: Path, server: ServerProcess, tmp_path: Path
 ) -> None:
-    program = python(series)
-    if program is None:
-        pytest.skip(f"there is no Python {series} here")
-    subprocess.run([program, "-m", "venv", "new"], cwd=tmp_path, check=True)
+    subprocess.run([find_interpreter(series), "-m", "venv", "new"], cwd=tmp_path, check=True)
     bin = tmp_path / "new" / "bin"
     subprocess.run([bin / "python", *PIP, "install", "-q", package], check=True)
 
@@ -86,7 +73,7 @@ def test_client_package_works_without_server_package(
 
     listed = output(bin / "python", *PIP, "list", "--format=freeze")
     installed = dict(re.findall(r"^(.+)==(.+)$", listed, re.MULTILINE))
-    assert installed.keys() - {"pip", "setuptools", "wheel"} <= NEEDED
+    assert installed.keys() - {"pip"} <= NEEDED
     assert installed["resplock"] == f"{__version__}+client"
     packages = [path for path in tmp_path.glob("new/lib/*/site-packages/*") if path.stem in NEEDED]
     files = [file for path in packages for file in path.rglob("*.py")]

@@ -358,7 +358,7 @@ class Prometheus:
             with urllib.request.urlopen(f"{self._address}{path}?{query}", timeout=10) as reply:
                 return json.load(reply)["data"]
         except urllib.error.HTTPError as error:
-            error.close()  # from Python 3.14 on, an unclosed one warns
+            error.close()  # an unclosed one warns
             raise
 
     def has_data(self, expression: str) -> bool:

@@ -1,4 +1,4 @@
-"""Install Debian 13's ARM64 Python, the aarch64 wheels and QEMU into .tools/arm64, without root.
+"""Install an ARM64 Python and C library, the aarch64 wheels and QEMU into .tools, without root.
 
 QEMU is named on each command line, so nothing is registered with the kernel's binfmt_misc.
 """
@@ -11,24 +11,26 @@ import sys
 import tomllib
 from pathlib import Path
 
+from scripts.check_python import VERSION
 from tests import ROOT
-from tests.framework.fetching import fetch_debian_tree
+from tests.framework.fetching import fetch, fetch_debian_tree
+from tests.framework.origins import Conda
 
 _DIRECTORY = ROOT / ".tools" / "arm64"
-_SUITE, _PYTHON, _GLIBC_MINOR = "trixie", "3.13", 41
+_SUITE, _GLIBC_MINOR = "trixie", 41
 
 
 def install() -> tuple[str, ...]:
     """Return the command that runs the ARM64 Python, which imports this checkout. Raises CannotFetch."""
     # Debian 13's QEMU is linked statically, so it runs on any distribution.
     qemu = fetch_debian_tree(["qemu-user"], _SUITE, "amd64", _DIRECTORY / "qemu")
-    packages = [f"python{_PYTHON}", "libstdc++6"]
-    system = fetch_debian_tree(packages, _SUITE, "arm64", _DIRECTORY / "debian")
+    python = fetch(Conda(f"python={VERSION}", "linux-aarch64")).packages / f"python{VERSION}"
+    system = fetch_debian_tree(["libstdc++6"], _SUITE, "arm64", _DIRECTORY / "debian")
     if not (system / "lib").exists():
         (system / "lib").symlink_to("usr/lib")  # where programs expect the dynamic linker
     return (
         *("env", f"PYTHONPATH={ROOT}:{_install_wheels()}", str(qemu / "usr/bin/qemu-aarch64")),
-        *("-L", str(system), str(system / f"usr/bin/python{_PYTHON}")),
+        *("-L", str(system), str(python)),
     )
 
 
@@ -37,7 +39,7 @@ def _install_wheels() -> Path:
     project = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
     requirements = [*project["dependencies"], "pytest"]
     constraints, target = ROOT / "constraints.txt", _DIRECTORY / "wheels"
-    stamp, contents = target / "installed", f"{requirements}\n{constraints.read_text()}"
+    stamp, contents = target / "installed", f"{VERSION} {requirements}\n{constraints.read_text()}"
     if not (stamp.exists() and stamp.read_text() == contents):
         shutil.rmtree(target, ignore_errors=True)
         # pip accepts only the tags that it is given, and not those of older versions of glibc.
@@ -45,7 +47,7 @@ def _install_wheels() -> Path:
         command = [
             *(sys.executable, "-m", "pip", "--disable-pip-version-check", "--quiet", "install"),
             *(f"--target={target}", f"--constraint={constraints}", "--no-compile"),
-            *("--only-binary=:all:", f"--python-version={_PYTHON}"),
+            *("--only-binary=:all:", f"--python-version={VERSION}"),
             *(f"--platform={tag}_aarch64" for tag in tags),
         ]
         subprocess.run([*command, *requirements], check=True)

@@ -10,9 +10,6 @@ from pathlib import Path
 
 from tests import ROOT
 
-PYTHON_RANGE = ("3.11", "3.14")
-"""The oldest and the newest Python that can run the server."""
-
 _SOURCES = (
     "resplock",
     "client",

@@ -12,11 +12,11 @@ from pathlib import Path
 
 import pytest
 
+from scripts.check_python import VERSION
 from tests import ROOT
-from tests.release.installs.machine import PYTHON_RANGE
 
 UNSUPPORTED = {
-    "too old": "sys.version_info = (3, 10, 0)",
+    "too old": "sys.version_info = (3, 13, 0)",
     "too new": "sys.version_info = (3, 15, 0)",
     "free-threaded": "sysconfig.get_config_vars()['Py_GIL_DISABLED'] = 1",
     "pypy is not supported": "sysconfig.get_config_vars(); sys.implementation.name = 'pypy'",
@@ -58,7 +58,7 @@ def test_make_names_reason_for_rejecting_python(reason: str, checkout: Path) -> 
     done = make(checkout, "PYTHON=python3")
     assert done.returncode != 0
     assert reason in done.stderr
-    assert "CPython {} to {}".format(*PYTHON_RANGE) in done.stderr
+    assert f"CPython {VERSION}" in done.stderr
 
 
 def test_make_replaces_unsupported_venv_using_supported_python(checkout: Path) -> None:
@@ -74,17 +74,17 @@ def test_make_replaces_unsupported_venv_using_supported_python(checkout: Path) -
 @pytest.mark.parametrize("installer", ["uv", "micromamba"])
 def test_make_finds_python_that_its_advice_installs(installer: str, checkout: Path) -> None:
     """The installers are stubs that accept only the real ones' commands. No other Python is usable."""
-    newest, installed = PYTHON_RANGE[1], checkout / "from installer" / "python3"
+    installed = checkout / "from installer" / "python3"
     fake_python(installed, "sys.is_installed = True")
     (checkout / "scripts" / "check_python.py").write_text(
         "import sys; sys.exit(not hasattr(sys, 'is_installed'))"
     )
     stubs = {
         "uv": f"""case "$*" in
-            "python install {newest}") touch uv-has-it ;;
-            "python find "*" {newest}") [ -e uv-has-it ] && echo '{installed}' ;;
+            "python install {VERSION}") touch uv-has-it ;;
+            "python find "*" {VERSION}") [ -e uv-has-it ] && echo '{installed}' ;;
             *) exit 2 ;; esac""",
-        "micromamba": f"""[ "$1 $3 $8" = "create --prefix python={newest}" ] &&
+        "micromamba": f"""[ "$1 $3 $8" = "create --prefix python={VERSION}" ] &&
             mkdir -p "$4/bin" && cp '{installed}' "$4/bin" """,
     }
     (checkout / "bin").mkdir()
@@ -97,16 +97,16 @@ def test_make_finds_python_that_its_advice_installs(installer: str, checkout: Pa
     assert "python3 -m venv --clear .venv" in (checkout / "commands").read_text()
 
 
-def test_metadata_and_messages_have_same_python_range() -> None:
-    oldest, newest = PYTHON_RANGE
+def test_metadata_and_messages_have_same_python_version() -> None:
+    assert (ROOT / ".python-version").read_text().strip() == VERSION
     project = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
-    assert project["requires-python"] == f">={oldest},<3.{int(newest[2:]) + 1}"
+    assert project["requires-python"] == f">={VERSION},<3.{int(VERSION[2:]) + 1}"
     for name in (
         "docs/installing.md",
         "resplock/cli/__init__.py",
         "resplock/testing/server_package.py",
     ):
-        assert f"Python {oldest} to {newest}" in (ROOT / name).read_text(), name
+        assert f"Python {VERSION}" in (ROOT / name).read_text(), name
 
 
 def test_make_help_lists_targets_that_have_recipes(checkout: Path) -> None:

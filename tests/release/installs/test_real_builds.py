@@ -1,4 +1,4 @@
-"""Install both builds on the oldest and newest supported Python, and run a three-node cluster on each.
+"""Install both builds, and run a three-node cluster on each.
 Run the history's tests on the oldest supported SQLite.
 
 Each compiled build takes minutes, so only `make installs` runs this file.
@@ -17,20 +17,11 @@ import pytest
 from tests import ROOT
 from tests.framework.cluster import Cluster
 from tests.framework.waiting import eventually
-from tests.release.installs.machine import PYTHON_RANGE, Machine, commit, copy_sources
+from tests.release.installs.machine import Machine, commit, copy_sources
 
 pytestmark = pytest.mark.nightly
 
 SCRIPT = "redis.call('RPUSH', KEYS[1], ARGV[1]) return redis.call('LLEN', KEYS[1])"
-
-
-def find_python(version: str, directory: Path) -> str:
-    """Return the path of a Python from PATH or, failing that, from conda-forge."""
-    program = shutil.which(f"python{version}")
-    if program and not subprocess.run([program, "-V"], capture_output=True).returncode:
-        return program  # a pyenv shim fails if its version is not selected
-    install_from_conda_forge(f"python={version}", directory)
-    return str(directory / "bin" / "python")
 
 
 def install_from_conda_forge(package: str, directory: Path) -> None:
@@ -60,16 +51,14 @@ def test_history_works_on_sqlite_3_26(tmp_path: Path) -> None:
 
 @pytest.mark.timeout(3600)
 @pytest.mark.parametrize("build", ["pure Python", "compiled"])
-@pytest.mark.parametrize("version", PYTHON_RANGE)
-def test_installed_cluster_survives_failover(version: str, build: str, tmp_path: Path) -> None:
+def test_installed_cluster_survives_failover(build: str, tmp_path: Path) -> None:
     clone = tmp_path / "clone"
     copy_sources(clone)
     revision = commit(clone)
-    machine = Machine(tmp_path, find_python(version, tmp_path / "python"))
+    machine = Machine(tmp_path)
     switch = "#subdirectory=compiled" if build == "compiled" else ""
     machine.run(f"pip install 'resplock @ git+file://localhost{clone}{switch}'")
     shutil.rmtree(clone)
-    assert machine.run("python -V").startswith(f"Python {version}.")
     assert machine.build() == f"commit {revision[:7]}, {build}"
 
     through = dict.fromkeys(("n1", "n2", "n3"), machine.through)

@@ -1,1 +1,1 @@
-"""A smoke test on the oldest supported Python, with the lowest declared version of every dependency."""
+"""A smoke test with the lowest declared version of every dependency."""

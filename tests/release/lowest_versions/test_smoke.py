@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import shlex
 import subprocess
+import sys
 import tomllib
 from collections.abc import Iterator
 from pathlib import Path
@@ -17,12 +18,11 @@ from packaging.requirements import Requirement
 from packaging.utils import canonicalize_name
 from packaging.version import Version
 
-from scripts.check_python import OLDEST
 from tests import ROOT
 from tests.framework.certificates import Certificates, ClientFiles
 from tests.framework.cluster import Cluster
 from tests.framework.console import console
-from tests.framework.fetching import fetch, find_interpreter
+from tests.framework.fetching import fetch
 from tests.framework.origins import Pip
 from tests.framework.ports import Ports
 from tests.framework.process import environment
@@ -88,7 +88,7 @@ class Site(NamedTuple):
 def bin(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """The programs of an environment with this checkout and the lowest versions."""
     uv, venv = fetch(UV).packages / "bin" / "uv", tmp_path_factory.mktemp("lowest") / "venv"
-    output(uv, "venv", f"--python={find_interpreter(OLDEST)}", venv)
+    output(uv, "venv", f"--python={sys.executable}", venv)
     # The dependencies of an editable package count as direct ones.
     install = (uv, "pip", "install", f"--python={venv}", "--resolution=lowest-direct")
     output(*install, "--editable", f"{ROOT}[console]")

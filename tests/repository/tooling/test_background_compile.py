@@ -93,6 +93,7 @@ class Checkout:
             "resplock/__init__.py": "",
             "scripts/compile_modules.py": COMPILER,
             "scripts/fetch-gcc": "#!/bin/sh\n",
+            "scripts/fetch-python-headers": "#!/bin/sh\n",
             "foreground.py": FOREGROUND,
             "compilers": "",
             ".venv/bin/python": PYTHON,

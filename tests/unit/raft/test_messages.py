@@ -90,7 +90,7 @@ def test_unknown_trailing_fields_are_ignored() -> None:
         bytes.fromhex("950403a0a26e32c2"),  # empty node ID
         bytes.fromhex("950403a1ffa26e32c2"),  # not UTF-8
         bytes.fromhex("950403a26e31a26e32"),  # truncated
-        # Too deep. It is also truncated, because from Python 3.14 on, the stack size sets the limit.
+        # Too deep. It is also truncated, because the stack size sets the limit.
         bytes.fromhex("960403a26e31a26e32c2").ljust(messages.MESSAGE_BYTES_MAX, b"\x91"),
         bytes.fromhex("990503a26e31a26e3207020646ddffffffff"),  # four billion entries
         bytes(messages.MESSAGE_BYTES_MAX + 1),

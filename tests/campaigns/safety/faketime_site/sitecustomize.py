@@ -1,6 +1,6 @@
 """Replace `time.sleep` in the processes that run under libfaketime. Python imports this module at startup.
 
-Since Python 3.11, it sleeps until an absolute monotonic time. libfaketime 0.9.10 converts that time even if
+It sleeps until an absolute monotonic time. libfaketime 0.9.10 converts that time even if
 it does not fake the monotonic clock, and the call fails with EINVAL.
 """
 

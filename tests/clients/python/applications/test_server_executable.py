@@ -56,7 +56,7 @@ def test_fixtures_run_server_of_another_environment(project: Path) -> None:
     assert done.returncode == 0, done.stdout + done.stderr
 
 
-@pytest.mark.parametrize(("minor", "has_package"), [(10, False), (11, True), (15, False)])
+@pytest.mark.parametrize(("minor", "has_package"), [(14, True), (15, False)])
 def test_error_advises_testing_package_only_where_it_can_be_installed(
     minor: int, has_package: bool, project: Path
 ) -> None:

@@ -80,8 +80,7 @@ def simulate_macos():
     for module, pattern in LINUX_NAMES.items():
         for name in filter(re.compile(pattern).fullmatch, dir(module)):
             delattr(module, name)
-    if hasattr(os, "process_cpu_count"):  # since Python 3.13; on Linux, it calls sched_getaffinity
-        os.process_cpu_count = os.cpu_count
+    os.process_cpu_count = os.cpu_count  # on Linux, it calls sched_getaffinity
     for name in ("selectors", "shutil", "tempfile"):
         sys.modules.pop(name, None)  # it has already detected Linux's features
     fcntl.F_FULLFSYNC, fcntl.fcntl = F_FULLFSYNC, fcntl_with_full_sync
