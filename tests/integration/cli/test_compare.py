@@ -113,14 +113,15 @@ def test_compare_fails_on_down_node_missing_password_or_single_node(
 
 
 PAUSE = """
-import signal, sys
+import sys, time
 from resplock.cli.cluster_client import ClusterClient, exit_on_signals
 from resplock.cli.common.target import Target
 
 target, pause_s = Target("127.0.0.1", int(sys.argv[1])), int(sys.argv[2])
 with exit_on_signals(), ClusterClient(target, pause_s) as cluster, cluster.writes_paused():
     print("paused", flush=True)
-    signal.pause()
+    while True:
+        time.sleep(0.05)  # `signal.pause` would miss a signal that arrives just before it
 """
 """A comparison that stays in its write pause, which a real one leaves too soon for a test to interrupt it."""
 

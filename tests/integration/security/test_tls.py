@@ -320,7 +320,8 @@ def test_corrupt_tls_record_closes_only_its_connection(
             publisher.send("PUBLISH", "news", "text")
             subscriber.send(b"PING\r\n", is_damaged=True)
             server.signal(signal.SIGCONT)
-            assert publisher.receive() == 1
+            # If the disk is slow, the sync runs in the background, and the subscriber is closed first.
+            assert publisher.receive() in (0, 1)
         with pytest.raises(ssl.SSLError, match="BAD_RECORD_MAC"):
             subscriber.receive()
     words = "client closed: TLS error", "received a corrupt TLS record"

@@ -33,7 +33,7 @@ WORKER = (*PYTHON, WORKER_CODE)
 """Prints its PID, and then each SIGTERM, which it survives."""
 HIDDEN_WORKER = (
     *PYTHON,
-    "import ctypes, os\n"
+    "import ctypes, os, signal\n"  # the other user may be unable to read the standard library
     "ctypes.CDLL(None).prctl(4, 0)\n"  # PR_SET_DUMPABLE, as a change of user does
     "if not os.getuid(): os.setuid(65534)\n" + WORKER_CODE,
 )
