@@ -111,6 +111,8 @@ class Knobs:
     slow_disk_step_down: bool = False
     """Whether the leader steps down in that phase, unless it dies, so that all servers take part in an
     election."""
+    slow_disk_transfer: bool = False
+    """Whether the leader is asked to transfer leadership in that phase. All disks must be equally slow."""
     has_early_slow_disks: bool = False
     """Whether random disks are as slow during the fault phase."""
 

@@ -66,6 +66,8 @@ class SlowDisks(Phase):
         self._check_stability()
         self._check_applying_keeps_up()
         self._check_outliers()
+        if knobs.slow_disk_transfer:
+            self._check_transfer_succeeds()
         self._speed_up()
         self._check_timeouts_are_normal()
         if knobs.slow_disks == "all" and len(simulation.hosts()) >= 3:
@@ -152,6 +154,16 @@ class SlowDisks(Phase):
             )
 
         self._await(are_right, _HANDOVER, "I83: the wrong nodes turn clients away")
+
+    def _check_transfer_succeeds(self) -> None:
+        leader = self._await_recovery()
+        target = next(each for each in self._simulation.processes() if each is not leader)
+        leader.call(leader.core.transfer, target.id)
+        self._await(
+            lambda: self._leader() is target,
+            self._election(self._knobs.slow_sync),
+            "I82: a leadership transfer fails on slow disks",
+        )
 
     def _check_timeouts_are_normal(self) -> None:
         def is_normal(process: Process) -> bool:

@@ -33,6 +33,10 @@ SLOW_VOTER = SLOW | {"slow_disks": "follower", "slow_disk_crash": True, "slow_sy
 """The leader dies, so the quorum needs a slow disk."""
 SLOW_RIVALS = SLOW_VOTER | {"servers": 4, "slow_disks": "followers"}
 """Three slow servers survive, and two candidates among them split the vote."""
+SPLIT_VOTES = (
+    SLOW_RIVALS | {"servers": 5, "announces_losses": True} | {"clients": 1, "operations_per_s": 2}
+)
+"""Early elections start together, and the quorum needs every survivor."""
 
 
 @mutant_with(**SLOW_RIVALS)
@@ -51,7 +55,7 @@ def lost_election_ends_backoff(patch: Patch) -> None:
     patch.setattr(elections, "keep_backoff", lambda replica: None)
 
 
-@mutant_with(**SLOW_RIVALS | {"servers": 5, "announces_losses": True})
+@mutant_with(**SPLIT_VOTES | {"election_timeout_ms": 200})
 def rivals_do_not_wait_for_slow_voter(patch: Patch) -> None:
     """I80: after one split vote, the rivals split every vote until the backoff outlasts a sync."""
     patch.setattr(elections, "voter_grace", lambda replica: 0)
@@ -88,13 +92,17 @@ def election_backoff_is_never_reset(patch: Patch) -> None:
     edit_source(patch, Replica.commit_to, "self.election_backoffs = 0", "pass")
 
 
-@mutant_with(**SLOW_VOTER)
+@mutant_with(**SPLIT_VOTES | {"slow_sync": 4 * S})
 def slow_peer_gets_no_grace(patch: Patch) -> None:
-    """I80: the leader steps down whenever the follower that it needs is in a sync."""
+    """I80: servers give up on the slow peer that they need while it is in a sync."""
     patch.setattr(DiskLatencies, "grace_ms", lambda self, id: 0)
 
 
-@mutant_with(**SLOW_VOTER | {"slow_disks": "all", "leader_priorities": (3, 2, 0), "faulty": 4 * S})
+@mutant_with(
+    **SLOW
+    | {"slow_disks": "all", "slow_sync": 2 * S, "slow_disk_crash": False}
+    | {"slow_disk_transfer": True, "leader_priorities": (1, 1, 1)}
+)
 def transfer_does_not_wait_for_slow_target(patch: Patch) -> None:
     """I82: the leader appends entries again while its successor persists its vote, so the successor loses."""
     real = replication.continue_transfer
