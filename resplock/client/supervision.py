@@ -62,7 +62,10 @@ class Supervisor:
     def monitor_contention(self, hold: Hold) -> None:
         """Report the hold's waiters to `contended_callbacks`."""
         monitor = ContentionMonitor(hold, self._names, self._runtime, self.contended_callbacks)
-        self._monitors.setdefault(hold, monitor).start()
+        if (current := self._monitors.setdefault(hold, monitor)) is monitor:
+            monitor.start()
+        else:
+            current.notify()
         if not hold.is_held:  # `on_end` may have run before the monitor was added
             self._monitors.pop(hold, None)
 

@@ -6,7 +6,6 @@ of the renewals. It uses the connection for watches while that is open, so that 
 
 from __future__ import annotations
 
-import threading
 from collections.abc import Callable
 
 from resplock.client.protocol import logs
@@ -20,7 +19,10 @@ ContendedCallback = Callable[[int], object]
 
 
 class ContentionMonitor:
-    """Polls the queue of one hold, and notifies each callback once per period of contention. Thread-safe."""
+    """Polls the queue of one hold, and notifies each callback once per period of contention.
+
+    Thread-safe without a mutex, like `HoldTimer`.
+    """
 
     def __init__(
         self,
@@ -34,37 +36,38 @@ class ContentionMonitor:
         self._names = names
         self._scheduler = scheduler
         self._callbacks = callbacks
-        self._notified = 0
-        """How many of the callbacks were notified since the queue was last seen empty."""
-        self._mutex = threading.RLock()
+        self._notified: dict[int, object] = {}
+        """The indexes of the callbacks that were notified since the queue was last seen empty."""
         self._pending: Cancellable | None = None
         """The timer of the next poll, or the poll in progress."""
         self._is_denied = False
         """Whether LOCK.GET was rejected permanently, for example by an ACL. Polling then stops."""
 
     def start(self) -> None:
-        """Notify new callbacks of any known waiters, and start polling unless it has started."""
-        with self._mutex:
-            self._notify()
-            if self._pending is None:
-                self._schedule()
+        """Notify the callbacks of any known waiters, and start polling. Call this once."""
+        self.notify()
+        self._schedule()
 
     def stop(self) -> None:
         """Cancel the next poll. Call this after the hold has ended."""
-        with self._mutex:
-            if self._pending is not None:
-                self._pending.cancel()
+        if self._pending is not None:
+            self._pending.cancel()
+
+    def notify(self) -> None:
+        """Report any known waiters to the callbacks that have not been notified yet."""
+        if (waiters := self._hold.waiters) and self._hold.is_held:
+            me, claim = object(), self._notified.setdefault
+            new = [each for index, each in enumerate(self._callbacks) if claim(index, me) is me]
+            self._scheduler.run_callbacks(new, waiters)
 
     def _schedule(self) -> None:
-        with self._mutex:
-            if not self._is_denied and self._hold.is_held:
-                when = self._scheduler.clock() + self._hold.check_interval_s
-                self._pending = self._scheduler.call_at(when, self._start_poll)
+        if not self._is_denied and self._hold.is_held:
+            when = self._scheduler.clock() + self._hold.check_interval_s
+            self._pending = self._scheduler.call_at(when, self._start_poll)
 
     def _start_poll(self) -> None:
-        with self._mutex:
-            if self._hold.is_held:
-                self._pending = self._scheduler.start_task(self._poll(), self._schedule)
+        if self._hold.is_held:
+            self._pending = self._scheduler.start_task(self._poll(), self._schedule)
 
     def _poll(self) -> Steps[None]:
         """Read the length of the longest queue. After a transient error, wait for the next poll."""
@@ -80,14 +83,7 @@ class ContentionMonitor:
                 self._is_denied = True
                 logs.warn("cannot check lock %r for waiters: %s", self._hold.title, unwrap(error))
             return
-        with self._mutex:
-            self._hold.waiters = waiters
-            self._notify()
-
-    def _notify(self) -> None:
-        if not self._hold.waiters:
-            self._notified = 0
-        elif self._hold.is_held:
-            callbacks = self._callbacks[self._notified :]
-            self._notified += len(callbacks)
-            self._scheduler.run_callbacks(callbacks, self._hold.waiters)
+        self._hold.waiters = waiters
+        if not waiters:
+            self._notified.clear()
+        self.notify()

@@ -7,6 +7,7 @@ import math
 from collections.abc import Callable
 from contextlib import suppress
 from contextvars import ContextVar, copy_context
+from functools import partial
 
 from redis.exceptions import RedisError
 
@@ -18,18 +19,21 @@ start_thread: ContextVar[Callable[[str, Callable[[], object]], object]] = Contex
 """Set where a slow log handler must not block the caller."""
 
 
-def warn(template: str, *args: object) -> None:
-    """Log a warning, in a new thread if `start_thread` is set."""
+def log(level: int, template: str, *args: object, exc_info: BaseException | None = None) -> None:
+    """Log a message, in a new thread if `start_thread` is set."""
 
-    def log() -> None:
+    def emit() -> None:
         with suppress(Exception):  # a broken log handler must not end a renewal
-            logger.warning(template, *args)
+            logger.log(level, template, *args, exc_info=exc_info)
 
     try:
         context = copy_context()
-        start_thread.get()("resplock-log", lambda: context.run(log))
+        start_thread.get()("resplock-log", lambda: context.run(emit))
     except LookupError, RuntimeError:  # it is not set, or no thread can be started
-        log()
+        emit()
+
+
+warn = partial(log, logging.WARNING)
 
 
 class RateLimitedWarning:

@@ -29,7 +29,12 @@ from resplock.client.runtime.clients import RuntimeBase
 from resplock.client.runtime.session import Session
 from resplock.client.runtime.sync_driver import SyncDriver, current_driver, run_blocking
 from resplock.client.runtime.sync_tasks import Task
-from resplock.client.runtime.threads import Timer, current_threads, start_daemon
+from resplock.client.runtime.threads import (
+    Timer,
+    current_threads,
+    is_unpatched_thread,
+    start_daemon,
+)
 
 _MUTEX_POLL_MIN_S, _MUTEX_POLL_MAX_S = 0.005, 0.05
 _UNCANCELABLE = Timer(None)
@@ -141,14 +146,14 @@ class SyncRuntime(RuntimeBase):
         return _UNCANCELABLE
 
     def start_task(self, steps: Steps[Any], then: Callable[[], None]) -> Cancellable:
-        """Run a rule in the timer thread, and then call `then`."""
+        """Run a rule in the timer thread, and then call `then`, even after an error."""
         runtime = self.for_background()
 
-        async def work() -> None:
-            await runtime.drive(steps)
+        def finish() -> None:
+            steps.close()  # after an interrupt between two steps, it may still hold a mutex
             then()
 
-        runtime.task = Task(current_threads(), work)
+        runtime.task = Task(current_threads(), partial(runtime.drive, steps), finish)
         runtime.task.set()
         return _UNCANCELABLE
 
@@ -160,9 +165,11 @@ class SyncRuntime(RuntimeBase):
 
     def run_callbacks(self, callbacks: Sequence[Callable[[Any], object]], argument: Any) -> None:
         """Run each callback in its own thread."""
+        # After a patch, `start_daemon` would run the callback as a greenlet inside the calling thread.
+        start = current_threads().start if is_unpatched_thread() else start_daemon
         for callback in callbacks:
             start_when_possible(
-                self, partial(start_daemon, "resplock-callback", partial(callback, argument))
+                self, partial(start, "resplock-callback", partial(callback, argument))
             )
 
 

@@ -4,7 +4,8 @@ With a thread for each, a failover wakes them all together, again and again. 700
 GIL with all the CPU time that they can get, and starve both the connection and the rest of their machine.
 
 Invariant: a task never blocks, because it would delay all renewals and reports of lost locks. Other threads
-connect, read and write for it, and run the application's callbacks and log handlers.
+connect, read and write for it, and run the application's callbacks and log handlers. The exceptions are
+finalizers, which Python runs in any thread, a connection's `disconnect`, and logging if no thread can start.
 """
 
 from __future__ import annotations
@@ -21,9 +22,15 @@ from resplock.client.runtime.threads import Threads
 class Task:
     """One coroutine, which the first `set` starts. Implements `pipeline.Signal` for it."""
 
-    def __init__(self, threads: Threads, work: Callable[[], Coroutine[object, None, None]]) -> None:
+    def __init__(
+        self,
+        threads: Threads,
+        work: Callable[[], Coroutine[object, None, None]],
+        then: Callable[[], None],
+    ) -> None:
+        """`then` is called when the coroutine has ended, even with an error."""
         self._threads = threads
-        self._work = work
+        self._work, self._then = work, then
         self._context = copy_context()
         self._context.run(logs.start_thread.set, threads.start)
         self._coroutine: Coroutine[object, None, None] | None = None
@@ -54,9 +61,9 @@ class Task:
         try:
             self._context.run(self._coroutine.send, None)
         except BaseException as end:
-            self._is_done = True
-            del self._work  # which refers back to this task, and to its hold
-            if not isinstance(
-                end, (StopIteration, ForkedError)
-            ):  # in a greenlet's copy after a fork
-                raise
+            self._is_done, then = True, self._then
+            del self._work, self._then  # which refer back to this task, and to its hold
+            if not isinstance(end, ForkedError):  # in a greenlet's copy after a fork
+                self._context.run(then)
+                if not isinstance(end, StopIteration):
+                    raise

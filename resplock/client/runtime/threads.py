@@ -16,18 +16,19 @@ import _thread
 import heapq
 import itertools
 import logging
+import math
 import sys
 import threading
 import time
+from collections import deque
 from collections.abc import Callable
 from contextlib import suppress
 from typing import Any
 
 from resplock.client import uwsgi
 from resplock.client.process import PerProcess, process_key
+from resplock.client.protocol import logs
 from resplock.client.protocol.effects import clock
-
-logger = logging.getLogger("resplock.client")
 
 _QUIESCE_TIMEOUT_S = 10.0
 """How long to wait for the threads to exit or block. One may be waiting for a reply."""
@@ -162,32 +163,32 @@ class Timer:
 
 
 class TimerThread:
-    """A single thread that runs the actions of all timers when they are due."""
+    """A single thread that runs the actions of all timers when they are due.
+
+    It shares no mutex with its callers. A signal handler or a finalizer that ran while one of them held it
+    would stop all renewals. Callers append to a queue instead, and only the thread changes the heap.
+    """
 
     _SWEEP_SIZE_MIN = 256
-    """The minimum heap size at which `add` removes canceled timers. It repeats when the size doubles."""
+    """The minimum heap size at which canceled timers are removed. That repeats when the size doubles."""
 
     def __init__(self, start: Callable[[str, Callable[[], object]], object] = start_daemon) -> None:
         self._start = start
         # Whether the thread exists, is waiting for a timer, and was asked to exit.
         self._is_running = self._is_blocked = self.is_stopping = False
-        self._is_claimed = False
-        """Whether a thread runs the actions. After Ctrl-C during its start, `add` starts a second one."""
+        self._owner: dict[None, object] = {}
+        """The thread that runs the actions. After a race or Ctrl-C, `add` may have started a second one."""
+        self._added: deque[tuple[float, int, Timer]] = deque()
         self._heap: list[tuple[float, int, Timer]] = []
         self._sequence = itertools.count()
-        self._mutexes = (threading.RLock(),)
-        """In a tuple, because eventlet's patch would replace an attribute, even while it is locked."""
         self._wakeup = threading.Lock()
         """Unlocked to wake the thread. After a patch, a Condition would wait on a lock for greenlets."""
+        self._wakes_at = math.inf
         self._sweep_at_size = self._SWEEP_SIZE_MIN
 
     def __len__(self) -> int:
-        """Return the number of timers in the heap, including canceled ones."""
-        return len(self._heap)
-
-    @property
-    def _mutex(self) -> threading.RLock:
-        return self._mutexes[0]
+        """Return the number of timers, including canceled ones."""
+        return len(self._added) + len(self._heap)
 
     @property
     def is_runnable(self) -> bool:
@@ -197,70 +198,81 @@ class TimerThread:
     def add(self, when: float, action: Callable[[], None]) -> Timer:
         """Schedule `action` for the clock time `when`."""
         timer = Timer(action)
-        with self._mutex:
-            if len(self._heap) >= self._sweep_at_size:
-                self._sweep()
-            # Notify first. After Ctrl-C between the two steps, an unnoticed timer at the top of the heap
-            # would keep all later timers from waking the thread.
-            if not self._heap or when < self._heap[0][0]:
-                self._wake()
-            heapq.heappush(self._heap, (when, next(self._sequence), timer))
-            self.is_stopping = False
-            if not self._is_running:
-                self._start("resplock-timers", self._run)
+        self._added.append((when, next(self._sequence), timer))
+        self.is_stopping = False
+        if when < self._wakes_at or len(self._added) >= self._SWEEP_SIZE_MIN:
+            self._wake()
+        if not self._is_running:
+            try:
                 self._is_running = True
+                self._start("resplock-timers", self._run)
+            except BaseException:
+                self._is_running = False
+                raise
         return timer
 
     def stop_if_idle(self) -> None:
         """Let the thread exit if no timer is pending. `add` restarts it."""
-        with self._mutex:
-            self._sweep()
-            self.is_stopping = not self._heap
-            if self.is_stopping:
-                self._wake()
+        entries = (*self._added.copy(), *self._heap.copy())
+        self.is_stopping = all(timer.action is None for _, _, timer in entries)
+        if self.is_stopping:
+            self._wake()
 
     def _wake(self) -> None:
+        self._is_blocked = False
         with suppress(RuntimeError):  # it is already unlocked
             self._wakeup.release()
-        self._is_blocked = False
+
+    # --- in the thread ---------------------------------------------------------------------------
+
+    def _run(self) -> None:
+        logs.start_thread.set(self._start)
+        me = object()
+        while self._owner.setdefault(None, me) is me:
+            self._is_running = True
+            # With gevent, a signal handler raises in whichever greenlet is running.
+            with suppress(KeyboardInterrupt, SystemExit):
+                self._run_until_stopped()
+                self._owner.clear()
+                self._is_running = False  # before the check, so that no timer is missed
+                if not self._added:
+                    return
+
+    def _run_until_stopped(self) -> None:
+        while (action := self._next_action()) is not None:
+            try:
+                action()
+            except BaseException as error:  # noqa: BLE001 - not even Ctrl-C may end all renewals
+                logs.log(logging.ERROR, "unexpected error in a lock timer", exc_info=error)
+            del action  # drop the reference to its hold
+
+    def _next_action(self) -> Callable[[], None] | None:
+        """Wait until a timer is due, and return its action. Return None if the thread must exit."""
+        while True:
+            self._is_blocked = False
+            while self._added:
+                heapq.heappush(self._heap, self._added[0])
+                self._added.popleft()  # only now, so that `stop_if_idle` cannot miss it
+            if self.is_stopping or len(self._heap) >= self._sweep_at_size:
+                self._sweep()
+            if self._heap:
+                self.is_stopping = False
+            elif self.is_stopping:
+                return None
+            self._wakes_at = self._heap[0][0] if self._heap else math.inf
+            if (left_s := self._wakes_at - clock()) <= 0:
+                timer = heapq.heappop(self._heap)[2]
+                action, timer.action = timer.action, None
+                if action is not None:
+                    return action
+                self._sweep()  # avoids a wakeup for each of many short holds
+            elif not self._added:  # any later `add` sees the new `_wakes_at`
+                self._is_blocked = self._wakeup.locked()
+                self._wakeup.acquire(timeout=left_s if self._heap else -1)
 
     def _sweep(self) -> None:
         """Remove the canceled timers."""
         heap = [each for each in self._heap if each[2].action is not None]
         heapq.heapify(heap)
         self._heap = heap
-        self._sweep_at_size = max(self._SWEEP_SIZE_MIN, 2 * len(self._heap))
-
-    def _run(self) -> None:
-        with self._mutex:
-            if self._is_claimed:
-                return
-            self._is_claimed = True
-        while (action := self._next_action()) is not None:
-            try:
-                action()
-            except BaseException:  # even Ctrl-C in a greenlet must not end all renewals
-                logger.exception("unexpected error in a lock timer")
-            del action  # drop the reference to its hold
-
-    def _next_action(self) -> Callable[[], None] | None:
-        """Wait until a timer is due, and return its action. Return None if the thread must exit."""
-        while True:
-            with self._mutex:
-                self._is_blocked = False
-                if self.is_stopping:
-                    self._is_running = self._is_claimed = False
-                    return None
-                now = clock()
-                if self._heap and self._heap[0][0] <= now:
-                    timer = heapq.heappop(self._heap)[2]
-                    action, timer.action = timer.action, None
-                    if action is not None:
-                        return action
-                    self._sweep()  # avoids a wakeup for each of many short holds
-                    continue
-                if not self._wakeup.locked():  # an earlier wakeup, which is handled by now
-                    self._wakeup.acquire()
-                timeout_s = self._heap[0][0] - now if self._heap else -1
-                self._is_blocked = True
-            self._wakeup.acquire(timeout=timeout_s)
+        self._sweep_at_size = max(self._SWEEP_SIZE_MIN, 2 * len(heap))

@@ -122,11 +122,16 @@ def main():
     with early:
         assert not early.lost.wait(TTL_S / 2)  # starts every kind of background thread
     patch_at("after_use")
+    # Its callback starts from the timer thread of before the patch, and must not run in it.
+    expiring, losses = new_lock("expiring", max_hold=TTL_S / 2), []
+    expiring.on_lost(lambda lost: (time.sleep(0.01), losses.append(lost)))
+    assert expiring.acquire()
     with old:
         patch_at("while_held")
         assert threading.Lock.__module__ != "_thread", "not patched"
         check_renewal_does_not_block(early)
         assert old.owned(), old.lost
+    assert losses, "the callback has not finished"
     check_concurrent_extensions(new_lock("extended", thread_local=False))
     check_loss_is_reported(client, new_lock("broken", ttl=600))
     check_fork_copies_no_work(client, new_lock)

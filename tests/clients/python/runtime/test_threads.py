@@ -16,7 +16,7 @@ import redis
 
 import resplock
 from resplock.client.lock_base import new_id
-from resplock.client.protocol import logs
+from resplock.client.protocol import logs, renewal
 from resplock.client.protocol.effects import Sleep, Steps
 from resplock.client.protocol.effects import clock as now
 from resplock.client.runtime import clients
@@ -107,7 +107,7 @@ class TestTimers:
         timers = TimerThread()
         for _ in range(10_000):
             timers.add(now() + 3600, lambda: None).cancel()
-        assert len(timers) < 1000
+        eventually(lambda: len(timers) < 1000)
 
     def test_failing_timer_does_not_stop_others(self, caplog: pytest.LogCaptureFixture) -> None:
         done = threading.Event()
@@ -115,7 +115,20 @@ class TestTimers:
         timers.add(now(), lambda: 1 // 0)
         timers.add(now() + 0.01, done.set)
         assert done.wait(DEADLINE_S)
-        assert "ZeroDivisionError" in caplog.text
+        eventually(lambda: "ZeroDivisionError" in caplog.text)
+
+    @pytest.mark.parametrize("handle", [lambda _: 1 // 0, lambda it: it.wait(DEADLINE_S)])
+    def test_log_handler_does_not_stop_timers(
+        self, monkeypatch: pytest.MonkeyPatch, handle: Any
+    ) -> None:
+        """The handler raises or blocks while it reports a failing timer."""
+        done, handler = threading.Event(), logging.Handler()
+        monkeypatch.setattr(handler, "handle", lambda _: handle(done))
+        monkeypatch.setattr(logs.logger, "handlers", [handler])
+        timers = TimerThread()
+        timers.add(now(), lambda: 1 // 0)
+        timers.add(now() + 0.01, done.set)
+        assert done.wait(DEADLINE_S / 2)
 
     def test_interrupted_timer_does_not_stop_others(self) -> None:
         """With gevent, Ctrl-C is raised in whichever greenlet is running."""
@@ -123,6 +136,20 @@ class TestTimers:
         timers = TimerThread()
         timers.add(now(), lambda: signal.default_int_handler(signal.SIGINT, None))
         timers.add(now() + 0.01, done.set)
+        assert done.wait(DEADLINE_S)
+
+    def test_interrupt_between_timers_does_not_stop_them(
+        self, monkeypatch: pytest.MonkeyPatch
+    ) -> None:
+        timers, done = TimerThread(), threading.Event()
+        next_action = timers._next_action
+
+        def interrupt_once() -> None:
+            monkeypatch.setattr(timers, "_next_action", next_action)
+            raise KeyboardInterrupt
+
+        monkeypatch.setattr(timers, "_next_action", interrupt_once)
+        timers.add(now(), done.set)
         assert done.wait(DEADLINE_S)
 
     def test_interrupted_start_leaves_one_timer_thread(self) -> None:
@@ -140,6 +167,16 @@ class TestTimers:
         timers.add(now(), done.set)
         assert done.wait(DEADLINE_S)
         eventually(lambda: sum(each.is_alive() for each in threads) == 1)
+
+    def test_no_timer_is_missed_while_thread_stops(self) -> None:
+        """A uWSGI master stops the thread after each call."""
+        timers, done = TimerThread(), threading.Semaphore(0)
+        for _ in range(200):
+            timers.add(now(), done.release)
+            timers.stop_if_idle()
+            assert done.acquire(timeout=DEADLINE_S)
+            timers.stop_if_idle()
+        eventually(lambda: not timers._is_running)
 
     def test_all_threads_share_one_timer_thread(self) -> None:
         assert current_threads().timers is in_a_thread(current_threads).timers
@@ -283,6 +320,48 @@ class TestLocks:
                 eventually(lambda: client.pttl(other.name) > 2_800, "the other lock is renewed")
                 assert not proxy.commands("LOCK.RENEW")
             eventually(lambda: proxy.commands("LOCK.RENEW"), "the renewal continues")
+
+    def test_paused_caller_does_not_block_timers(
+        self, client: Any, name: str, monkeypatch: pytest.MonkeyPatch
+    ) -> None:
+        """A signal handler or a finalizer can run for any time, between any two steps of a call."""
+        timers, blocked = current_threads().timers, []
+
+        def pause(frame: FrameType, _event: str, _function: Any) -> None:
+            if frame.f_globals["__name__"].startswith("resplock") and not blocked:
+                done = threading.Event()
+                start_daemon("probe", lambda: timers.add(now(), done.set))
+                if not done.wait(DEADLINE_S / 2):
+                    blocked.append(frame.f_code.co_qualname)
+
+        lock = resplock.Lock(client, name, ttl=600)
+        lock.on_contended(lambda _: None)
+        with lock:
+            pass
+        # The hold's own timers are then due during the pauses.
+        monkeypatch.setattr(renewal, "_WATCH_DELAY_S", 0)
+        monkeypatch.setattr("resplock.client.protocol.hold._CHECK_INTERVAL_MAX_S", 0.001)
+        sys.setprofile(pause)
+        try:
+            with lock:
+                lock.extend(300, replace_ttl=True)
+        finally:
+            sys.setprofile(None)
+        assert not blocked
+
+    def test_interrupted_renewal_is_repeated(
+        self, client: Any, name: str, monkeypatch: pytest.MonkeyPatch
+    ) -> None:
+        """With gevent, Ctrl-C is raised in whichever greenlet is running."""
+        renew = renewal.renew
+
+        def interrupt_once(*_: object) -> None:
+            monkeypatch.setattr(renewal, "renew", renew)
+            raise KeyboardInterrupt
+
+        monkeypatch.setattr(renewal, "renew", interrupt_once)
+        with resplock.Lock(client, name, ttl=3.0) as lock:
+            assert not lock.lost.wait(3.2)
 
     def test_released_lock_does_not_renew_next_hold_of_same_owner(self, client: Any) -> None:
         lock = resplock.Lock(client, "threads/released", ttl=3.0, queue=False)

@@ -197,4 +197,4 @@ def socket_is_not_closed_by_its_owner(patch: Patch) -> None:
 @mutant("two-objects-threads", finds="could have been retried")
 def earlier_timer_does_not_wake_thread(patch: Patch) -> None:
     """The timer thread sleeps through a renewal, because it waits for a later timer."""
-    edit_source(patch, TimerThread.add, " or when < self._heap[0][0]", "")
+    edit_source(patch, TimerThread.add, "when < self._wakes_at", "self._wakes_at == math.inf")
