@@ -24,7 +24,7 @@ import redis.asyncio
 
 import resplock
 from resplock.client.lock_base import new_id, new_token
-from tests.framework.waiting import DEADLINE_S, eventually
+from tests.framework.waiting import DEADLINE_S
 
 
 def other_threads() -> list[str]:
@@ -131,13 +131,14 @@ def inherited_flag_is_set_at_deadline() -> None:
 def waiting_acquire_continues_only_in_parent() -> None:
     def fork_and_release(*_: object) -> None:
         nonlocal child
-        eventually(lambda: resplock.Lock(client, name).info()["waiter_count"])
-        if child := fork():
+        if not observer.info()["waiter_count"]:  # only the interrupted call can change that
+            signal.setitimer(signal.ITIMER_REAL, 0.5)
+        elif child := fork():
             client.execute_command("LOCK.RELEASE", name, "other")
 
     child = -1
     client.execute_command("LOCK.ACQUIRE", name, "other", "TTL", 0)
-    lock = resplock.Lock(client, name)
+    lock, observer = resplock.Lock(client, name), resplock.Lock(redis.Redis(port=port), name)
     signal.signal(signal.SIGALRM, fork_and_release)
     signal.setitimer(signal.ITIMER_REAL, 1.5)
     try:
