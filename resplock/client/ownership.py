@@ -4,7 +4,7 @@ Like threading.Lock and asyncio.Lock, one lock object can serve several threads 
 hold; with a single shared hold, a caller that had lost the lock would release the next holder's lock.
 
 - The caller is the thread or task that calls a method, even if another task awaits the result, as with
-  `asyncio.wait_for(lock.acquire(), 3)` before Python 3.12.
+  `asyncio.create_task(lock.acquire())`.
 - A `with` block or generator keeps the hold that it acquired, on whichever thread or task it continues. If a
   thread leaves it suspended and moves on, the hold is *handed off*: it no longer counts as that thread's, and
   other threads can read it. See `call_sites`.
@@ -25,14 +25,14 @@ import weakref
 from collections.abc import Callable
 from contextlib import suppress
 from types import FrameType
-from typing import Any, Union
+from typing import Any
 
 from resplock.client.call_sites import CallSite, stack
 from resplock.client.process import process_key
 from resplock.client.protocol.commands import Fields
 from resplock.client.protocol.hold import Hold
 
-Caller = Union[threading.Thread, "asyncio.Task[Any]"]
+Caller = threading.Thread | asyncio.Task[Any]
 
 _RECORDS_MAX = 100
 """The maximum number of unreleased holds that are kept for callers without a hold of their own."""
@@ -121,7 +121,7 @@ class HoldRecord[LostT]:
             return caller.done()
         try:
             return not caller.is_alive()  # eventlet's threads are not instances of threading.Thread
-        except RuntimeError:  # a finished greenlet or C thread, since Python 3.13
+        except RuntimeError:  # a finished greenlet or C thread
             return True
 
     def drop_site(self) -> None:

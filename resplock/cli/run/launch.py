@@ -44,7 +44,7 @@ def caller_environment() -> dict[bytes, bytes]:
 def fork() -> int:
     """Fork. The child must not use anything that another thread may have locked, such as a connection."""
     with warnings.catch_warnings():
-        # Python 3.12 warns if there are threads.
+        # Python warns if there are threads.
         warnings.simplefilter("ignore", DeprecationWarning)
         return os.fork()
 

@@ -210,11 +210,10 @@ def _is_async(function: Callable[..., Any], redis: Any) -> bool:
         return True
     if client_sources.is_sync_client(redis):
         return False
-    # `inspect` misses objects with an async `__call__`, such as asgiref's `sync_to_async`, and before Python
-    # 3.12 also partials of bound methods and functions that asgiref has marked as async.
+    # `inspect` misses objects with an async `__call__`, such as asgiref's `sync_to_async`.
     for layer in layers(function):
         if is_a(layer, FunctionType):
-            return inspect.iscoroutinefunction(layer) or hasattr(layer, "_is_coroutine")
+            return inspect.iscoroutinefunction(layer)
         if not is_a(layer, (partial, MethodType)):
             return inspect.iscoroutinefunction(type(layer).__call__)
     return False

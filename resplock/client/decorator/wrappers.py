@@ -198,19 +198,16 @@ def _paths_to(wrapped: Any, wrapper: Any) -> Iterator[list[tuple[str, str]]]:
 def _instructions(code: CodeType) -> Iterator[_Instruction]:
     for each in dis.get_instructions(code):
         name, value, offset = each.opname, each.argval, each.offset
-        if name.startswith(("LOAD_FAST", "LOAD_DEREF")):  # Python 3.13 can load two at a time
+        if name.startswith(("LOAD_FAST", "LOAD_DEREF")):  # some load two at a time
             for variable in value if isinstance(value, tuple) else (value,):
                 yield _Instruction(_LOAD, variable, 1, offset)
-        # Python 3.13 also fuses a store with the next load or store.
-        elif name.startswith("STORE_FAST_"):
+        elif name.startswith("STORE_FAST_"):  # a store, fused with the next load or store
             yield _Instruction("STORE_FAST", value[0], -1, offset)
             is_load = name.endswith("LOAD_FAST")
             yield _Instruction(_LOAD if is_load else name, value[1], 1 if is_load else -1, offset)
         elif name not in ("EXTENDED_ARG", "NOP"):
             effect = dis.stack_effect(each.opcode, each.arg, jump=True)
-            is_jump = each.opcode in dis.hasjrel or each.opcode in dis.hasjabs
-            name = "LOAD_ATTR" if name == "LOAD_METHOD" else name
-            yield _Instruction(_JUMP if is_jump else name, value, effect, offset)
+            yield _Instruction(_JUMP if each.opcode in dis.hasjump else name, value, effect, offset)
 
 
 def _read_call(following: list[_Instruction], args: str) -> _Call | None:
@@ -276,7 +273,7 @@ def _prepends_to(instructions: list[_Instruction], args: str, *, is_called: bool
         if each.name in ("BUILD_LIST", "BUILD_TUPLE") and each.value:
             loaded, operation, *rest = instructions[index + 1 : index + 5]
             stored = {it.value for it in rest if it.name.startswith("STORE")}
-            is_joined = operation.name in ("BINARY_ADD", "BINARY_OP", "LIST_EXTEND")
+            is_joined = operation.name in ("BINARY_OP", "LIST_EXTEND")
             if loaded[:2] == (_LOAD, args) and is_joined and stored & {args, *unpacked}:
                 return True
     return False

@@ -28,7 +28,7 @@ _READ_FIRST_S = 0.01
 
 
 class AsyncSignal:
-    """Implements `driver.Signal`. Unlike `asyncio.wait_for` before Python 3.12, it loses no cancellation."""
+    """Implements `driver.Signal`."""
 
     def __init__(self, process: int) -> None:
         self._is_set = False
@@ -102,7 +102,7 @@ class AsyncDriver:
         """Close all connections when the loop shuts down its async generators, as `asyncio.run` does."""
         if self._shutdown_hook is None:
             self._shutdown_hook = self._until_shutdown()
-            await self._shutdown_hook.__anext__()
+            await anext(self._shutdown_hook)
 
     async def _until_shutdown(self) -> AsyncIterator[None]:
         try:

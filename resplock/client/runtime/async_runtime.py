@@ -83,7 +83,7 @@ class AsyncRuntime(RuntimeBase):
         """Run a rule in this task, and return its result.
 
         If the task is canceled, the rule cleans up in a separate task, so that a second cancellation cannot
-        interrupt the cleanup and timeouts still work (in Python 3.11, they fail in a task being canceled).
+        interrupt the cleanup.
         """
         return await self._run(steps)
 

@@ -147,7 +147,7 @@ class Node:
         return (self.endpoint, self.name, self.ip) == (other.endpoint, other.name, other.ip)
 
 
-def next_endpoint[EndpointT: "Endpoint"](endpoints: Sequence[EndpointT]) -> EndpointT:
+def next_endpoint[EndpointT: Endpoint](endpoints: Sequence[EndpointT]) -> EndpointT:
     """Return the endpoint that failed least recently."""
     return min(endpoints, key=attrgetter("last_failure"))
 

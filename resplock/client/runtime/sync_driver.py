@@ -35,7 +35,7 @@ from resplock.client.protocol.retries import is_interrupt
 from resplock.client.runtime.hooks import has_custom_io
 from resplock.client.runtime.pipeline import Pipeline, Request, Work
 from resplock.client.runtime.session import Session
-from resplock.client.runtime.threads import Threads, current_threads, raise_if_exiting
+from resplock.client.runtime.threads import Threads, current_threads
 
 _WOULD_BLOCK = (BlockingIOError, ssl.SSLWantReadError, ssl.SSLWantWriteError)
 _READ_BYTES = 32768
@@ -143,7 +143,6 @@ class SyncDriver:
                     self.io_threads.pop(thread, None)
             self._threads.block_if_outdated()
 
-        raise_if_exiting()
         if self._new_lock is threading.Lock:
             thread = threading.Thread(target=run, name="resplock-io", daemon=True)
             self.io_threads[thread] = pipeline

@@ -17,7 +17,6 @@ import heapq
 import itertools
 import logging
 import math
-import sys
 import threading
 import time
 from collections import deque
@@ -134,15 +133,8 @@ def _unpatched_threads() -> Threads | None:
     return owner
 
 
-def raise_if_exiting() -> None:
-    """Raise RuntimeError if a new thread would never run. Before Python 3.12, `Thread.start` would hang."""
-    if sys.is_finalizing():
-        raise RuntimeError("cannot start a thread at interpreter shutdown")
-
-
 def start_daemon(name: str, work: Callable[[], object]) -> threading.Thread:
     """Run `work` in a new daemon thread, and return the thread."""
-    raise_if_exiting()
     thread = threading.Thread(target=work, name=name, daemon=True)
     thread.start()
     return thread

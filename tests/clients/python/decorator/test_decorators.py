@@ -543,9 +543,7 @@ class TestCallables:
         assert (await resplock.locked(async_client, "{region}/{order}")(function)(5))[0] == "eu/5"
 
     def test_annotations_are_not_evaluated(self, client: Any) -> None:
-        """Python 3.14 defers annotations. Earlier versions need the `__future__` import for that."""
-        source = "" if sys.version_info >= (3, 14) else "from __future__ import annotations"
-        source += """
+        source = """
 class Order:
     id = 4
 

@@ -281,7 +281,7 @@ class TestElection:
         self, server: ServerProcess, name: str
     ) -> None:
         async def next_change() -> Leader | None:
-            return await asyncio.wait_for(changes.__anext__(), DEADLINE_S)
+            return await asyncio.wait_for(anext(changes), DEADLINE_S)
 
         program = Program("asyncio")
         r = program.client(server.port)

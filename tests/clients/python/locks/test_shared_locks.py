@@ -32,10 +32,6 @@ async def tasks_client(server: ServerProcess) -> AsyncIterator[Any]:
         yield made
 
 
-async def _with_a_timeout(lock: resplock.AsyncLock) -> bool:
-    return await asyncio.wait_for(lock.acquire(), DEADLINE_S)
-
-
 async def _in_a_task(lock: resplock.AsyncLock) -> bool:
     return await asyncio.create_task(lock.acquire())
 
@@ -83,11 +79,10 @@ class TestTasks:
         assert next_one is not None
         assert lost_one < next_one, "a stale write would pass the fence"
 
-    @pytest.mark.parametrize("acquire", [_with_a_timeout, _in_a_task, _by_a_task])
+    @pytest.mark.parametrize("acquire", [_in_a_task, _by_a_task])
     async def test_loss_reaches_task_whose_acquire_ran_in_subtask(
         self, tasks_client: Any, client: Any, name: str, acquire: Callable[[Any], Awaitable[bool]]
     ) -> None:
-        """As `wait_for` does before Python 3.12."""
         lock = resplock.AsyncLock(tasks_client, name)
         second_is_in, first_is_out = asyncio.Event(), asyncio.Event()
 

@@ -29,7 +29,7 @@ async def test_acquire_abandoned_on_frozen_node_is_canceled_after_it_resumes(
     own_server.signal(signal.SIGSTOP)
     try:
         if program.is_async:
-            with suppress(asyncio.TimeoutError, redis.TimeoutError):
+            with suppress(TimeoutError, redis.TimeoutError):
                 await asyncio.wait_for(lock.acquire(), 0.2)
         else:
             with pytest.raises(

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import dis
 import logging
 import os
 import signal
@@ -51,7 +50,7 @@ def interrupted_at(moment: int, lock: resplock.Lock) -> bool:
     def look(frame: FrameType, event: str, function: Any) -> None:
         nonlocal left
         if event == "c_return" and function.__name__ == "__enter__":
-            return  # Python 3.14 reports this call, but no code can guard the start of a `with` block
+            return  # Python reports this call, but no code can guard the start of a `with` block
         if frame.f_globals["__name__"].startswith("resplock"):
             left -= event == "c_return" or (event == "call" and _looks_for_signals(frame))
             if not left:
@@ -72,8 +71,6 @@ def interrupted_at(moment: int, lock: resplock.Lock) -> bool:
 def _looks_for_signals(frame: FrameType) -> bool:
     """Return whether Python looks for signals here: at the beginning of a function and when a generator
     resumes, but not within `yield from`. See RESUME in the documentation of `dis`."""
-    if (yield_from := dis.opmap.get("YIELD_FROM")) is not None:  # before Python 3.11
-        return frame.f_lasti < 0 or frame.f_code.co_code[frame.f_lasti + 2] != yield_from
     return frame.f_code.co_code[frame.f_lasti + 1] & 3 < 2
 
 
