@@ -77,10 +77,12 @@ def _looks_for_signals(frame: FrameType) -> bool:
 class TestTimers:
     def test_timers_fire_in_deadline_order(self) -> None:
         done: list[int] = []
-        timers = TimerThread()
+        timers, is_ready = TimerThread(), threading.Event()
+        timers.add(now(), is_ready.wait)
         started_at = now()
         for number in (3, 1, 2):
             timers.add(started_at + number / 100, lambda number=number: done.append(number))
+        is_ready.set()
         eventually(lambda: len(done) == 3)
         assert done == [1, 2, 3]
 
@@ -93,10 +95,11 @@ class TestTimers:
 
     def test_canceled_timer_does_not_fire(self) -> None:
         done: list[str] = []
-        timers = TimerThread()
-        started_at = now()
-        timers.add(started_at + 0.01, lambda: done.append("cancelled")).cancel()
-        timers.add(started_at + 0.02, lambda: done.append("kept"))
+        timers, is_ready = TimerThread(), threading.Event()
+        timers.add(now(), is_ready.wait)
+        timers.add(now(), lambda: done.append("cancelled")).cancel()
+        timers.add(now(), lambda: done.append("kept"))
+        is_ready.set()
         eventually(lambda: done)
         assert done == ["kept"]
 
