@@ -325,12 +325,14 @@ class TestLocks:
         self, client: Any, name: str, monkeypatch: pytest.MonkeyPatch
     ) -> None:
         """A signal handler or a finalizer can run for any time, between any two steps of a call."""
-        timers, blocked = current_threads().timers, []
+        timers, blocked, seen = current_threads().timers, [], set()
 
-        def pause(frame: FrameType, _event: str, _function: Any) -> None:
-            if frame.f_globals["__name__"].startswith("resplock") and not blocked:
+        def pause(frame: FrameType, event: str, _function: Any) -> None:
+            is_new = event == "return" and frame.f_code not in seen
+            if is_new and frame.f_globals["__name__"].startswith("resplock") and not blocked:
+                seen.add(frame.f_code)
                 done = threading.Event()
-                start_daemon("probe", lambda: timers.add(now(), done.set))
+                timers.add(now(), done.set)
                 if not done.wait(DEADLINE_S / 2):
                     blocked.append(frame.f_code.co_qualname)
 
