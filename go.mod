@@ -3,4 +3,4 @@
 // would add the dependencies of those programs, and their `go vet ./...` would fail.
 module resplock-repository
 
-go 1.24
+go 1.27

@@ -32,12 +32,10 @@ func startCluster(t *testing.T) []string {
 	}
 	var group sync.WaitGroup
 	for i := range urls {
-		group.Add(1)
-		go func() { // a node is not ready until the cluster has formed
-			defer group.Done()
+		group.Go(func() { // a node is not ready until the cluster has formed
 			urls[i] = resplocktest.Start(t, "--node-id", fmt.Sprint("n", i), "--port", ports[i], "--peer-port", ports[i+3],
 				"--cluster", strings.Join(members, ","))
-		}()
+		})
 	}
 	if group.Wait(); t.Failed() {
 		t.FailNow()

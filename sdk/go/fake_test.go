@@ -173,7 +173,7 @@ func ExpectError(t *testing.T, err, target error) {
 
 func ExpectCode(t *testing.T, err error, code string) {
 	t.Helper()
-	if reply := new(ServerError); !errors.As(err, &reply) || reply.Code != code {
+	if reply, ok := errors.AsType[*ServerError](err); !ok || reply.Code != code {
 		t.Fatalf("got %v, want a ServerError with the code %s", err, code)
 	}
 }

@@ -54,7 +54,7 @@ func redact(failure error) string {
 			return kind.Error()
 		}
 	}
-	if reply := new(ServerError); errors.As(failure, &reply) && !isConnectionLimit(reply) {
+	if reply, ok := errors.AsType[*ServerError](failure); ok && !isConnectionLimit(reply) {
 		return reply.Code
 	}
 	return failure.Error()

@@ -31,9 +31,7 @@ func TestWithServer(t *testing.T) {
 		var group sync.WaitGroup
 		var holders, highest atomic.Int64
 		for range 8 {
-			group.Add(1)
-			go func() {
-				defer group.Done()
+			group.Go(func() {
 				for range 5 {
 					err := client.WithLock(t.Context(), t.Name(), nil, func(_ context.Context, lock *Lock) error {
 						defer holders.Add(-1)
@@ -46,7 +44,7 @@ func TestWithServer(t *testing.T) {
 						t.Error(err)
 					}
 				}
-			}()
+			})
 		}
 		group.Wait()
 	})

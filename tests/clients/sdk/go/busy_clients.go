@@ -93,9 +93,7 @@ func main() {
 		client := must(resplock.New(resplock.Config{URLs: os.Args[5:], Name: name, TLS: config}))
 		client.PreferLeader()
 		held := must(client.Acquire(context.Background(), "held/"+name, nil))
-		clients.Add(1)
-		go func() {
-			defer clients.Done()
+		clients.Go(func() {
 			for running.Err() == nil {
 				start := time.Now()
 				err := cycle(client, "cycled/"+name)
@@ -103,7 +101,7 @@ func main() {
 				time.Sleep(rand.N(2 * meanPause))
 			}
 			result.addRelease(held.Release()) // fails if the client or the server considers the lock lost
-		}()
+		})
 	}
 	fmt.Println("holding")
 
