@@ -107,7 +107,7 @@ export class Acquisition {
   }
 
   async #acquire(): Promise<Grant> {
-    for (let polls = 0, expiries = 0; ; ) {
+    for (let polls = 0, expiries = 0; ;) {
       this.#owner = newOwner();
       let call = this.#newRequest();
       let reply = (await this.#nodes.send(this.#command(0), call, this.#limits)) as Reply;

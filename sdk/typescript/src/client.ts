@@ -43,8 +43,9 @@ export class Client implements AsyncDisposable {
   readonly #active = new Set<Acquisition | HeldLock>();
   /** The locks that the caller must release, and may forget. */
   readonly #unscoped = new Set<HeldLock>();
+  /** Resolved once the client is closed and nothing is active. */
+  readonly #idle = Promise.withResolvers<void>();
   #closed: Promise<void> | undefined;
-  #onIdle: (() => void) | undefined;
 
   /** Each URL names a node, in the form `redis[s]://[[USER]:PASSWORD@]HOST[:PORT][/DB]`. */
   constructor(urls: string | readonly string[], options: ClientOptions = {}) {
@@ -133,10 +134,7 @@ export class Client implements AsyncDisposable {
    */
   close(): Promise<void> {
     if (!this.#closed) {
-      const idle = new Promise<void>((resolve) => {
-        this.#onIdle = resolve;
-      });
-      const disconnected = idle.then(async () => {
+      const disconnected = this.#idle.promise.then(async () => {
         await this.#cleanups.flush();
         this.#waits.close();
         this.#nodes.close();
@@ -147,7 +145,7 @@ export class Client implements AsyncDisposable {
       for (const lock of this.#unscoped) lock.unref();
       const reason = new ClientClosedError();
       for (const each of this.#active) each.stop(reason);
-      if (this.#active.size === 0) this.#onIdle?.();
+      if (this.#active.size === 0) this.#idle.resolve();
     }
     return this.#closed;
   }
@@ -180,7 +178,7 @@ export class Client implements AsyncDisposable {
 
   #forget(finished: Acquisition | HeldLock): void {
     this.#active.delete(finished);
-    if (this.#active.size === 0) this.#onIdle?.();
+    if (this.#closed && this.#active.size === 0) this.#idle.resolve();
   }
 }
 

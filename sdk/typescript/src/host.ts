@@ -26,7 +26,7 @@ export class Host {
     const finish: typeof callback = (error, found, family) => {
       if (error || !Array.isArray(found) || found.length === 0) return callback(error, found, family);
       const rank = ({ address }: LookupAddress) => this.#addresses.indexOf(address);
-      const sorted = [...found].sort((a, b) => rank(a) - rank(b));
+      const sorted = found.toSorted((a, b) => rank(a) - rank(b));
       this.#addresses = [...new Set(sorted.map(({ address }) => address))];
       const best = sorted[0] as LookupAddress;
       if (options.all) callback(null, sorted);

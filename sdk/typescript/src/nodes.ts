@@ -148,7 +148,7 @@ export class Nodes {
     /** The connections whose silence has counted as a failure. */
     let silent: WeakSet<Channel> | undefined;
     try {
-      for (let pauseUntil = 0; ; ) {
+      for (let pauseUntil = 0; ;) {
         const connection = now() < pauseUntil ? undefined : this.shared();
         if (connection) call.send(connection, () => command, limits.isUrgent);
         const outcome = await call.next(
@@ -207,7 +207,7 @@ export class Nodes {
     this.leaderSearch?.restart();
     for (const each of this.#connections) if (each.isClosed) this.#connections.delete(each);
     if (this.#connections.size >= CONNECTIONS_MAX) {
-      const quietest = [...this.#connections].reduce((a, b) => (b.silenceMs > a.silenceMs ? b : a));
+      const quietest = this.#connections.values().reduce((a, b) => (b.silenceMs > a.silenceMs ? b : a));
       quietest.close(EVICTED);
       this.#connections.delete(quietest);
     }

@@ -70,11 +70,9 @@ export class Interrupt {
   }
 
   async sleep(delayMs: number, { keepsAlive = true } = {}): Promise<void> {
-    let timer: NodeJS.Timeout | undefined;
-    const elapsed = new Promise((resolve) => {
-      timer = setTimeout(resolve, delayMs);
-    });
-    if (!keepsAlive) timer?.unref();
+    const { promise: elapsed, resolve } = Promise.withResolvers<void>();
+    const timer = setTimeout(resolve, delayMs);
+    if (!keepsAlive) timer.unref();
     await this.race(elapsed).finally(() => clearTimeout(timer));
   }
 }

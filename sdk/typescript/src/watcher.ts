@@ -119,7 +119,7 @@ export class Watcher {
   async #checkAll(connection: Connection): Promise<void> {
     this.#checking = connection;
     while (connection === this.#connection && this.#unchecked.size > 0 && this.#hasSlack()) {
-      const batch = [...this.#unchecked].slice(0, CHECKS_MAX);
+      const batch = this.#unchecked.values().take(CHECKS_MAX).toArray();
       await Promise.all(batch.map((lock) => this.#check(lock, connection)));
     }
     if (this.#checking === connection) this.#checking = undefined;

@@ -86,7 +86,7 @@ export class FakeNode {
     };
     this.sockets.push(socket);
     socket.on("error", () => {});
-    socket.on("data", (chunk) => {
+    socket.on("data", (chunk: Buffer) => {
       if (this.isHung) return; // it may be a TLS handshake
       for (const command of decoder.feed(chunk) as string[][]) {
         if (isSilent || this.isHung) return;
@@ -115,10 +115,7 @@ export async function setUp(t: TestContext, options?: ClientOptions) {
 
 /** Return a reply that arrives when the test calls `send`. */
 export function delayed(): { reply: Promise<string>; send: (reply: string) => void } {
-  let send = (_: string) => {};
-  const reply = new Promise<string>((resolve) => {
-    send = resolve;
-  });
+  const { promise: reply, resolve: send } = Promise.withResolvers<string>();
   return { reply, send };
 }
 

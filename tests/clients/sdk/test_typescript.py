@@ -76,8 +76,8 @@ STRICT = {
     "strict": True,
     "exactOptionalPropertyTypes": True,
     "module": "nodenext",
-    "target": "es2022",
-    "lib": ["es2022"],
+    "target": "es2025",
+    "lib": ["es2025"],
     "types": ["node"],
 }
 
