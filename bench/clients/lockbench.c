@@ -16,7 +16,7 @@
 // all_cycles includes the warm-up, so the server's CPU time for the whole run can be divided by it.
 // longest_gap_us is the longest time without a reply on any connection, excluding the warm-up.
 //
-// build:  gcc -O2 -o lockbench lockbench.c -lm [-DWITH_TLS -lssl -lcrypto]      (bench.clients.lockbench does this automatically)
+// build:  gcc -std=c23 -O2 -o lockbench lockbench.c -lm [-DWITH_TLS -lssl -lcrypto]      (bench.clients.lockbench does this automatically)
 // usage:  lockbench -p 7379 -c 64 -P 1 -d 4 -w 1 -m resplock [-h 127.0.0.1] [-k PREFIX] [-s] [-S SCRIPT] [-T SCRIPT]
 //         -s: all cycles contend for the same 8 locks. Rejected acquires count as refusals, not errors.
 //         -p can be repeated, to spread the connections over several nodes.
@@ -63,17 +63,17 @@ static double seconds = 4, warmup = 1, rate;
 // For -r: a ring of the idle connections, and the time of the first arrival that has not been sent.
 static conn **idle; static int idle_head, idle_count, arrival_timer; static uint64_t next_arrival;
 static uint64_t cycles, all_cycles, refusals, errors, serial, longest_gap, histo[2][BUCKETS];
-static int measuring; static char last_error[128];
+static bool measuring; static char last_error[128];
 
-static void fail(const char *what) { fprintf(stderr, "lockbench: %s\n", what); exit(1); }
+[[noreturn]] static void fail(const char *what) { fprintf(stderr, "lockbench: %s\n", what); exit(1); }
 
 #ifdef WITH_TLS
 static void start_tls(conn *c) {
   static SSL_CTX *context;
   if (!context) {
     context = SSL_CTX_new(TLS_client_method());
-    if (!ca_file || !SSL_CTX_load_verify_locations(context, ca_file, NULL)) fail("-t must name a CA certificate");
-    SSL_CTX_set_verify(context, SSL_VERIFY_PEER, NULL);
+    if (!ca_file || !SSL_CTX_load_verify_locations(context, ca_file, nullptr)) fail("-t must name a CA certificate");
+    SSL_CTX_set_verify(context, SSL_VERIFY_PEER, nullptr);
     SSL_CTX_set_mode(context, SSL_MODE_ENABLE_PARTIAL_WRITE | SSL_MODE_ACCEPT_MOVING_WRITE_BUFFER);
     SSL_CTX_set_read_ahead(context, 1); // one system call per record instead of two
   }
@@ -188,7 +188,7 @@ static void flush(conn *c) {
   }
 }
 // Starts the cycles that have arrived, and sets the timer for the next one.
-static void start_arrivals(void) {
+static void start_arrivals() {
   static uint64_t timer_due;
   while (idle_count && next_arrival <= now_ns()) {
     conn *c = idle[idle_head]; idle_head = (idle_head + 1) % conns; idle_count--;
@@ -198,7 +198,7 @@ static void start_arrivals(void) {
   if (!idle_count || timer_due == next_arrival) return; // without an idle connection, only a reply helps
   timer_due = next_arrival;
   struct itimerspec due = {.it_value = {timer_due / 1000000000, timer_due % 1000000000}};
-  if (timerfd_settime(arrival_timer, TFD_TIMER_ABSTIME, &due, NULL)) fail("cannot set the arrival timer");
+  if (timerfd_settime(arrival_timer, TFD_TIMER_ABSTIME, &due, nullptr)) fail("cannot set the arrival timer");
 }
 // Sends a command on a blocking connection, and returns its reply. Exits after an error reply.
 static const char *call(conn *c, int argc, const char **argv) {
@@ -261,7 +261,7 @@ int main(int argc, char **argv) {
   }
   while (now_ns() < until) {
     if (rate) start_arrivals();
-    if (!measuring && now_ns() - t0 > warmup * 1e9) { measuring = 1; last = from = now_ns(); }
+    if (!measuring && now_ns() - t0 > warmup * 1e9) { measuring = true; last = from = now_ns(); }
     struct epoll_event ev[256]; int n = epoll_wait(ep, ev, 256, 50);
     if (n && measuring && (n > 1 || ev[0].data.ptr)) {
       uint64_t now = now_ns();

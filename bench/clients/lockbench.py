@@ -40,7 +40,7 @@ def build_generator(source: Path, binary: Path, *flags: str) -> None:
     compiler = find_program(name, "run `make bench`, or scripts/fetch-gcc")
     binary.parent.mkdir(exist_ok=True)
     unfinished = binary.with_suffix(f".{os.getpid()}")  # parallel tests may already run the binary
-    output_of([compiler, *words, "-O2", "-o", str(unfinished), str(source), *flags])
+    output_of([compiler, *words, "-std=c23", "-O2", "-o", str(unfinished), str(source), *flags])
     unfinished.replace(binary)
 
 

@@ -4,7 +4,7 @@
 #include <string.h>
 #include <time.h>
 
-static uint64_t now_ns(void) {
+static uint64_t now_ns() {
   struct timespec t; clock_gettime(CLOCK_MONOTONIC, &t);
   return t.tv_sec * 1000000000ull + t.tv_nsec;
 }

@@ -24,7 +24,7 @@ def slowsync() -> Path:
     # Another process may be running the program, so replace it instead of overwriting it.
     built = program.with_suffix(f".{os.getpid()}")
     source = Path(__file__).with_name("slowsync.c")
-    output_of([compiler, "-O2", "-o", str(built), str(source)])
+    output_of([compiler, "-std=c23", "-O2", "-o", str(built), str(source)])
     return built.replace(program)
 
 

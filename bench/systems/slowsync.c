@@ -47,12 +47,12 @@ static volatile struct control *control;
 static struct { uint64_t id; double received_s, due_s; } pending[PENDING_MAX];
 static int pending_count;
 
-static void die(const char *what) {
+[[noreturn]] static void die(const char *what) {
     perror(what);
     exit(2);
 }
 
-static double now_s(void) {
+static double now_s() {
     struct timespec now;
     clock_gettime(CLOCK_MONOTONIC, &now);
     return now.tv_sec + now.tv_nsec / 1e9;
@@ -63,8 +63,8 @@ static void resume_call(uint64_t id) {
     ioctl(listener, SECCOMP_IOCTL_NOTIF_SEND, &reply); /* fails if the caller was killed meanwhile */
 }
 
-static void receive_call(void) {
-    struct seccomp_notif call = {0};
+static void receive_call() {
+    struct seccomp_notif call = {};
     if (ioctl(listener, SECCOMP_IOCTL_NOTIF_RECV, &call)) return; /* the caller was interrupted */
     double now = now_s(), due = now + control->delay_s;
     if (due < control->until_s) due = control->until_s;
@@ -78,7 +78,7 @@ static void receive_call(void) {
 }
 
 /* Returns the seconds until the next call is due, or 0 if none is pending. */
-static double resume_due_calls(void) {
+static double resume_due_calls() {
     double now = now_s(), wait = 0;
     for (int i = 0; i < pending_count;) {
         double left = pending[i].due_s - now;
@@ -105,13 +105,13 @@ static void serve(pid_t parent) {
         double wait = resume_due_calls();
         struct timespec timeout = {(time_t)wait, (wait - (time_t)wait) * 1e9};
         struct pollfd calls = {.fd = listener, .events = POLLIN};
-        int ready = ppoll(&calls, pending_count < PENDING_MAX, wait ? &timeout : NULL, NULL);
+        int ready = ppoll(&calls, pending_count < PENDING_MAX, wait ? &timeout : nullptr, nullptr);
         if (ready < 0 && errno != EINTR) die("slowsync: ppoll");
         if (ready > 0) receive_call();
     }
 }
 
-static void install_filter(void) {
+static void install_filter() {
     struct sock_filter code[] = {
         BPF_STMT(BPF_LD | BPF_W | BPF_ABS, offsetof(struct seccomp_data, nr)),
         BPF_JUMP(BPF_JMP | BPF_JEQ, SYS_fsync, 2, 0),
@@ -134,7 +134,7 @@ int main(int argc, char **argv) {
     }
     int file = open(argv[1], O_RDWR | O_CLOEXEC);
     if (file < 0) die(argv[1]);
-    control = mmap(NULL, sizeof *control, PROT_READ | PROT_WRITE, MAP_SHARED, file, 0);
+    control = mmap(nullptr, sizeof *control, PROT_READ | PROT_WRITE, MAP_SHARED, file, 0);
     if (control == MAP_FAILED) die(argv[1]);
     install_filter();
     pid_t parent = getpid(), child = fork();

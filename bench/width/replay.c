@@ -34,10 +34,10 @@ static record records[RECORDS_MAX], *steps[STEPS_MAX];
 static int step_count, setup_steps, port, reconnect, poller, active;
 static uint64_t serial, cycles, cycles_min, deadline;
 
-static void fail(const char *what) { fprintf(stderr, "%s\n", what); exit(1); }
-static void check(int succeeded, const char *what) { if (!succeeded) { perror(what); exit(1); } }
+[[noreturn]] static void fail(const char *what) { fprintf(stderr, "%s\n", what); exit(1); }
+static void check(bool succeeded, const char *what) { if (!succeeded) { perror(what); exit(1); } }
 
-static void read_steps(void) {
+static void read_steps() {
   steps[0] = records;
   for (record *r = records; scanf("%c%d:", &r->kind, &r->length) == 2; r++) {
     r->bytes = calloc(r->length + 1, 1);
@@ -49,7 +49,7 @@ static void read_steps(void) {
 }
 
 // Returns 48 bits that look random. They differ from those of earlier runs, whose replies the server may have cached.
-static uint64_t new_id(void) { return ++serial * 0x9e3779b97f4a7c15ull & 0xffffffffffff; }
+static uint64_t new_id() { return ++serial * 0x9e3779b97f4a7c15ull & 0xffffffffffff; }
 
 static void open_connection(conn *c) {
   struct sockaddr_in to = {.sin_family = AF_INET, .sin_port = htons(port), .sin_addr = {htonl(INADDR_LOOPBACK)}};
@@ -66,7 +66,7 @@ static void send_step(conn *c) {
   for (; r->kind != 'R'; r++) {
     if (end + r->length + 64 > out + BUFFER_BYTES) fail("a step is too large");
     if (r->kind == 'T') end = mempcpy(end, r->bytes, r->length);
-    else if (r->kind == 'V') end += sprintf(end, "$%d\r\n%lu\r\n", snprintf(NULL, 0, "%lu", c->number), c->number);
+    else if (r->kind == 'V') end += sprintf(end, "$%d\r\n%lu\r\n", snprintf(nullptr, 0, "%lu", c->number), c->number);
     else if (r->kind == 'N') {
       struct timespec t; clock_gettime(CLOCK_REALTIME, &t);
       end += sprintf(end, "%013ld", t.tv_sec * 1000 + t.tv_nsec / 1000000);
@@ -83,12 +83,12 @@ static void start_cycle(conn *c) {
   send_step(c);
 }
 
-// Returns the end of the match, or NULL. The pattern is a prefix of the reply, in which ~ skips any bytes.
+// Returns the end of the match, or nullptr. The pattern is a prefix of the reply, in which ~ skips any bytes.
 static const char *match(const char *pattern, const char *reply, const char *end) {
-  for (int is_first = 1;; is_first = 0) {
+  for (bool is_first = true;; is_first = false) {
     size_t length = strcspn(pattern, "~");
     const char *found = memmem(reply, is_first && reply + length < end ? length : end - reply, pattern, length);
-    if (!found) return NULL;
+    if (!found) return nullptr;
     reply = found + length;
     if (!pattern[length]) return reply;
     pattern += length + 1;
@@ -97,12 +97,12 @@ static const char *match(const char *pattern, const char *reply, const char *end
 
 static void on_reply(conn *c, const char *reply, int length) {
   if (!c->awaited || c->awaited->kind != 'R') fail("the server sent a reply without a command");
-  const char *rest = *reply == '-' ? NULL : match(c->awaited->bytes, reply, reply + length);
+  const char *rest = *reply == '-' ? nullptr : match(c->awaited->bytes, reply, reply + length);
   if (!rest) {
     fprintf(stderr, "expected %s but got %.*s\n", c->awaited->bytes, length < 200 ? length : 200, reply);
     exit(1);
   }
-  char *after_number = NULL;
+  char *after_number = nullptr;
   if (rest < reply + length && isdigit(*rest)) c->number = strtoull(rest, &after_number, 10);
   if ((++c->awaited)->kind == 'R') return;
   uint64_t keys = atol(c->awaited->bytes);
@@ -118,7 +118,7 @@ static void on_reply(conn *c, const char *reply, int length) {
   else send_step(c);
 }
 
-static void serve_until_idle(void) {
+static void serve_until_idle() {
   while (active) {
     struct epoll_event events[256];
     int count = epoll_wait(poller, events, 256, SILENCE_MS_MAX);

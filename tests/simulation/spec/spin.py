@@ -177,7 +177,7 @@ def _build(model: Model, breadth_first: bool) -> Path:
     # For small bounds, optimizing takes longer than it saves.
     flags = [bound("-O0", "-O2"), "-w", "-DSAFETY", "-DNOFAIR", f"-DMEMLIM={model.memory_max_mib}"]
     flags += ["-DBFS"] if breadth_first else []
-    _run(["gcc", *flags, "-o", "pan", "pan.c", "witness.c"], directory)
+    _run(["gcc", "-std=gnu23", *flags, "-o", "pan", "pan.c", "witness.c"], directory)
     return directory
 
 

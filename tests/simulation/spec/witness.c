@@ -15,7 +15,7 @@ int record_witness(const char *name) {
         if (seen[i] == name) return 1;
     }
     const char *target = getenv("STOP_AT_WITNESS");
-    if (target != NULL && strcmp(target, name) == 0) return 0;
+    if (target != nullptr && strcmp(target, name) == 0) return 0;
     if (count == WITNESSES_MAX) abort();
     seen[count++] = name;
     printf("witness: %s\n", name);
