@@ -34,7 +34,7 @@ def redis_py() -> list[str]:
 def redisson() -> list[str]:
     """Build the Redisson driver, and return its command. Raises BenchError."""
     maven, javac, java = (
-        find_program(name, "install a JDK and Maven") for name in ("mvn", "javac", "java")
+        find_program(name, "install JDK 25 and Maven") for name in ("mvn", "javac", "java")
     )
     output_of(
         [maven, "-q", "-B", "dependency:copy-dependencies", f"-DoutputDirectory={BUILD}"], SOURCES

@@ -32,11 +32,10 @@ final class Cycles {
   public static void main(String[] words) throws Exception {
     // Redisson's threads would keep the process alive after an error.
     Thread.currentThread()
-        .setUncaughtExceptionHandler(
-            (thread, error) -> {
-              error.printStackTrace();
-              System.exit(1);
-            });
+        .setUncaughtExceptionHandler((thread, error) -> {
+          error.printStackTrace();
+          System.exit(1);
+        });
     Supplier<Client> library = library(words[0], words[1], words[2], words[3], words[4]);
     var in = new BufferedReader(new InputStreamReader(System.in, UTF_8));
     for (String line = in.readLine(); line != null; line = in.readLine()) {
@@ -71,17 +70,16 @@ final class Cycles {
       Client client = clients.computeIfAbsent(isHot ? i : 0, index -> library.get());
       Lock lock = client.getLock(isHot ? key : key + i);
       tasks.add(
-          THREADS.submit(
-              () -> {
-                do {
-                  lock.lock();
-                  cycles.incrementAndGet();
-                  if (holder.getAndSet(lock) != lock) {
-                    handoffs.incrementAndGet();
-                  }
-                  lock.unlock();
-                } while (System.nanoTime() - end < 0);
-              }));
+          THREADS.submit(() -> {
+            do {
+              lock.lock();
+              cycles.incrementAndGet();
+              if (holder.getAndSet(lock) != lock) {
+                handoffs.incrementAndGet();
+              }
+              lock.unlock();
+            } while (System.nanoTime() - end < 0);
+          }));
     }
     for (Future<?> task : tasks) {
       task.get();

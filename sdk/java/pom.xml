@@ -14,7 +14,7 @@
   </licenses>
 
   <properties>
-    <maven.compiler.release>17</maven.compiler.release>
+    <maven.compiler.release>25</maven.compiler.release>
     <project.build.sourceEncoding>UTF-8</project.build.sourceEncoding>
     <!-- A fixed timestamp makes the jars reproducible. -->
     <project.build.outputTimestamp>2027-01-01T00:00:00Z</project.build.outputTimestamp>
@@ -40,6 +40,27 @@
       </resource>
     </resources>
     <plugins>
+      <plugin>
+        <artifactId>maven-enforcer-plugin</artifactId>
+        <version>3.7.0</version>
+        <executions>
+          <execution>
+            <goals>
+              <goal>enforce</goal>
+            </goals>
+            <configuration>
+              <rules>
+                <requireJavaVersion>
+                  <version>${maven.compiler.release}</version>
+                </requireJavaVersion>
+                <requireMavenVersion>
+                  <version>3.10</version>
+                </requireMavenVersion>
+              </rules>
+            </configuration>
+          </execution>
+        </executions>
+      </plugin>
       <plugin>
         <artifactId>maven-resources-plugin</artifactId>
         <version>3.5.0</version>
@@ -105,7 +126,7 @@
   </build>
 
   <profiles>
-    <!-- For ./check. These are the last versions of the formatter and the linter that run on JDK 17. -->
+    <!-- For ./check. -->
     <profile>
       <id>lint</id>
       <build>
@@ -116,7 +137,7 @@
             <artifactId>maven-dependency-plugin</artifactId>
             <version>3.11.0</version>
             <configuration>
-              <artifact>com.google.googlejavaformat:google-java-format:1.28.0:jar:all-deps</artifact>
+              <artifact>com.google.googlejavaformat:google-java-format:2.0.0:jar:all-deps</artifact>
               <stripVersion>true</stripVersion>
               <overWriteReleases>true</overWriteReleases>
             </configuration>
@@ -138,7 +159,7 @@
                 <path>
                   <groupId>com.google.errorprone</groupId>
                   <artifactId>error_prone_core</artifactId>
-                  <version>2.42.0</version>
+                  <version>2.53.0</version>
                 </path>
               </annotationProcessorPaths>
             </configuration>

@@ -56,9 +56,6 @@ _CHANGED = (
         r"(?=thirdTTL = .*\s.*\s*Assertions\.assertTrue\(thirdTTL < secondTTLAgain)",
         "Thread.sleep(2); ",
     ),
-    # Equivalents for methods that Java 17 lacks.
-    (r"\.threadId\(\)", ".getId()"),
-    (r"Thread\.sleep\((Duration\.\w+\(\d+\))\)", r"Thread.sleep(\1.toMillis())"),
 )
 _TIMING = "some tests depend on timing"
 

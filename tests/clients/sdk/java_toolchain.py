@@ -30,6 +30,6 @@ def build(directory: Path, *sources: Path, libraries: Maven | None = None) -> li
     path = f"{directory}:{fetch(libraries).packages}/*" if libraries else str(directory)
     sdk = list((SDK / "src" / "main" / "java" / "resplock").rglob("*.java"))
     assert sdk, f"no Java sources in {SDK}"
-    javac = ["javac", *(f"-J{each}" for each in QUICK_START), "--release=17", "-proc:none"]
+    javac = ["javac", *(f"-J{each}" for each in QUICK_START), "--release=25", "-proc:none"]
     subprocess.run([*javac, "-d", directory, "-cp", path, *sdk, *sources], check=True)
     return ["java", *QUICK_START, "-ea:resplock...", "-cp", path]

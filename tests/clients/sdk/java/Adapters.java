@@ -41,12 +41,11 @@ class Adapters {
     jobs.hourly(print("first hourly run"));
     jobs.hourly(print("second hourly run"));
     try {
-      jobs.hung(
-          () -> {
-            var loss = new CompletableFuture<>();
-            client.reentrantLock("hung").heldLock().onLost(loss::complete);
-            loss.join();
-          });
+      jobs.hung(() -> {
+        var loss = new CompletableFuture<>();
+        client.reentrantLock("hung").heldLock().onLost(loss::complete);
+        loss.join();
+      });
     } catch (LockLostException e) {
       print(e.getMessage()).run();
     }

@@ -9,7 +9,7 @@ import resplock.HeldLock;
 import resplock.LockClient;
 import resplock.ReentrantDistributedLock;
 
-/** Uses every blocking method from virtual threads that compete for one lock. Needs JDK 21. */
+/** Uses every blocking method from virtual threads that compete for one lock. */
 final class VirtualThreads {
   private static int count;
 
@@ -25,7 +25,6 @@ final class VirtualThreads {
       }
       threads.submit(client::close).get();
       System.out.println("count " + count);
-      threads.submit(VirtualThreads::pinDeliberately).get();
     }
   }
 
@@ -45,11 +44,5 @@ final class VirtualThreads {
     int before = count;
     Thread.sleep(1);
     count = before + 1;
-  }
-
-  /** Shows that this JVM reports pinning. */
-  private static synchronized Void pinDeliberately() throws InterruptedException {
-    Thread.sleep(10);
-    return null;
   }
 }

@@ -70,11 +70,10 @@ final class Driver {
         builder.clientCertificate(Path.of(certFile), Path.of(keyFile));
       }
       if (credentialsFile != null) {
-        builder.credentials(
-            () -> {
-              Login login = JSON.fromJson(Files.readString(Path.of(credentialsFile)), Login.class);
-              return new Credentials(login.username, login.password);
-            });
+        builder.credentials(() -> {
+          Login login = JSON.fromJson(Files.readString(Path.of(credentialsFile)), Login.class);
+          return new Credentials(login.username, login.password);
+        });
       }
       return builder.build();
     }
@@ -165,11 +164,10 @@ final class Driver {
 
   public static void main(String[] arguments) throws Exception {
     // An internal error of the SDK must fail the scenario.
-    Thread.setDefaultUncaughtExceptionHandler(
-        (thread, error) -> {
-          error.printStackTrace();
-          System.exit(1);
-        });
+    Thread.setDefaultUncaughtExceptionHandler((thread, error) -> {
+      error.printStackTrace();
+      System.exit(1);
+    });
     settings = JSON.fromJson(arguments[0], Settings.class);
     if (settings.hosts != null) {
       settings.installHosts();
@@ -234,18 +232,17 @@ final class Driver {
 
   /** Returns a thread that runs the action, and then writes {@code done}. */
   private static Thread reporting(Request request, Action action) {
-    return new Thread(
-        () -> {
-          var fields = new HashMap<String, String>();
-          try {
-            action.run();
-          } catch (Exception e) {
-            fields.putAll(describe(e));
-            fields.put("message", e.toString());
-          }
-          jobs.remove(request.id);
-          emit("done", request, fields);
-        });
+    return new Thread(() -> {
+      var fields = new HashMap<String, String>();
+      try {
+        action.run();
+      } catch (Exception e) {
+        fields.putAll(describe(e));
+        fields.put("message", e.toString());
+      }
+      jobs.remove(request.id);
+      emit("done", request, fields);
+    });
   }
 
   private static Map<String, String> describe(Exception error) {

@@ -57,7 +57,7 @@ final class AcquireFuture<T> extends CompletableFuture<T> {
   static CompletableFuture<HeldLock> of(Acquisition acquisition) {
     var request = new Request(acquisition);
     // For the methods that bypass the overrides, such as completeAsync.
-    request.future.whenComplete((lock, failure) -> request.withdraw());
+    request.future.whenComplete((_, _) -> request.withdraw());
     acquisition.result.whenCompleteAsync(request::deliver, Threads.COMPLETIONS);
     return request.future;
   }

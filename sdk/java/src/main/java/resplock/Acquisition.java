@@ -75,11 +75,10 @@ final class Acquisition {
   /** Undoes the acquire for a caller that will not use its result. Thread-safe. */
   CompletableFuture<Void> withdraw() {
     var done = new CompletableFuture<Void>();
-    EventLoop.execute(
-        () -> {
-          end();
-          undoAttempt(() -> done.complete(null));
-        });
+    EventLoop.execute(() -> {
+      end();
+      undoAttempt(() -> done.complete(null));
+    });
     return done;
   }
 
@@ -206,17 +205,16 @@ final class Acquisition {
   }
 
   private void retryIf(boolean mayRetry, Supplier<LockException> otherwise) {
-    undoAttempt(
-        () -> {
-          if (hasEnded) {
-            return;
-          }
-          if (mayRetry && Time.now() < deadline) {
-            startAttempt();
-          } else {
-            fail(otherwise.get());
-          }
-        });
+    undoAttempt(() -> {
+      if (hasEnded) {
+        return;
+      }
+      if (mayRetry && Time.now() < deadline) {
+        startAttempt();
+      } else {
+        fail(otherwise.get());
+      }
+    });
   }
 
   private void fail(LockException failure) {

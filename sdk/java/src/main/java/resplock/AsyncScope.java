@@ -21,11 +21,10 @@ final class AsyncScope {
           if (notAcquired == null) {
             start(lock, work)
                 .thenAccept(value -> finish(lock, value, result))
-                .exceptionally(
-                    failure -> {
-                      release(lock, null, failure, result);
-                      return null;
-                    });
+                .exceptionally(failure -> {
+                  release(lock, null, failure, result);
+                  return null;
+                });
           } else {
             result.completeExceptionally(notAcquired);
           }
@@ -38,11 +37,10 @@ final class AsyncScope {
   private static <T> CompletableFuture<T> start(
       HeldLock lock, Function<? super HeldLock, ? extends CompletionStage<T>> work) {
     return CompletableFuture.completedFuture(lock)
-        .thenCompose(
-            held -> {
-              held.ensureHeld();
-              return work.apply(held);
-            });
+        .thenCompose(held -> {
+          held.ensureHeld();
+          return work.apply(held);
+        });
   }
 
   private static <T> void finish(HeldLock lock, T value, CompletableFuture<T> result) {
@@ -56,17 +54,16 @@ final class AsyncScope {
   private static <T> void release(
       HeldLock lock, T value, Throwable failure, CompletableFuture<T> result) {
     lock.closeAsync()
-        .whenComplete(
-            (ignored, notReleased) -> {
-              // Both failures come from dependent stages, which wrap them in a CompletionException.
-              if (failure == null && notReleased == null) {
-                result.complete(value);
-              } else if (failure == null || notReleased == null) {
-                result.completeExceptionally(failure == null ? notReleased : failure);
-              } else {
-                Throwable ofWork = Objects.requireNonNullElse(failure.getCause(), failure);
-                result.completeExceptionally(Failures.combine(ofWork, notReleased.getCause()));
-              }
-            });
+        .whenComplete((_, notReleased) -> {
+          // Both failures come from dependent stages, which wrap them in a CompletionException.
+          if (failure == null && notReleased == null) {
+            result.complete(value);
+          } else if (failure == null || notReleased == null) {
+            result.completeExceptionally(failure == null ? notReleased : failure);
+          } else {
+            Throwable ofWork = Objects.requireNonNullElse(failure.getCause(), failure);
+            result.completeExceptionally(Failures.combine(ofWork, notReleased.getCause()));
+          }
+        });
   }
 }

@@ -17,7 +17,7 @@ final class Blocking implements ForkJoinPool.ManagedBlocker {
   private final CountDownLatch done = new CountDownLatch(1);
 
   private Blocking(CompletableFuture<?> future) {
-    future.whenComplete((value, failure) -> done.countDown());
+    future.whenComplete((_, _) -> done.countDown());
   }
 
   static <T> T get(CompletableFuture<T> future) throws InterruptedException, ExecutionException {
@@ -36,7 +36,7 @@ final class Blocking implements ForkJoinPool.ManagedBlocker {
         } else {
           blocking.await();
         }
-      } catch (InterruptedException e) {
+      } catch (InterruptedException _) {
         wasInterrupted = true;
       }
     }
@@ -49,7 +49,7 @@ final class Blocking implements ForkJoinPool.ManagedBlocker {
   private void await() throws InterruptedException {
     try {
       ForkJoinPool.managedBlock(this); // the lock's holder may need a thread of the same pool
-    } catch (RejectedExecutionException e) {
+    } catch (RejectedExecutionException _) {
       done.await(); // the pool has no spare thread left, but the request is already under way
     }
   }

@@ -27,7 +27,7 @@ final class Call extends Exchange implements CommandRoute.Follower {
   Connection.Priority priority = Connection.Priority.ORDINARY;
 
   Predicate<Exception> isFinal = Failures::isFinal;
-  Consumer<Connection> onSend = connection -> {};
+  Consumer<Connection> onSend = _ -> {};
 
   private final List<Copy> copies = new ArrayList<>(1);
 

@@ -49,7 +49,7 @@ final class CommandRoute implements Connection.Listener {
   /** Returns the command connection, which is open, but may not be ready. */
   Connection connection() {
     if (current == null) {
-      dial(settings.nodes().get(0));
+      dial(settings.nodes().getFirst());
     } else if (!current.isOpen()) {
       dial(failOver(current, current.failure()));
     }

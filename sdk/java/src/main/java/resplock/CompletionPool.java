@@ -32,7 +32,7 @@ final class CompletionPool implements Executor {
     queue.add(task);
     try {
       threads.prestartCoreThread();
-    } catch (OutOfMemoryError e) {
+    } catch (OutOfMemoryError _) {
       // If no other thread takes the task, the queue stalls.
     }
     if (!isWatched && !queue.isEmpty()) {
@@ -60,7 +60,7 @@ final class CompletionPool implements Executor {
     try {
       threads.setCorePoolSize(threads.getPoolSize() + THREADS);
       threads.prestartAllCoreThreads();
-    } catch (OutOfMemoryError e) {
+    } catch (OutOfMemoryError _) {
       // The next check tries again.
     } finally {
       threads.setCorePoolSize(THREADS); // the added threads stay until they are idle

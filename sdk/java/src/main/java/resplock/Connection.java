@@ -300,6 +300,7 @@ final class Connection {
     }
   }
 
+  @SuppressWarnings("ReferenceEquality") // INCOMPLETE is a sentinel
   private void read() throws IOException {
     transport.receive();
     Object value;

@@ -64,15 +64,14 @@ final class Engine {
 
   /** Ends all acquisitions. The future completes when their cleanup has ended. Thread-safe. */
   CompletableFuture<Void> close() {
-    EventLoop.execute(
-        () -> {
-          if (!isClosing) {
-            isClosing = true;
-            closeTimer.set(CLOSE_TIMEOUT, this::finishClosing);
-            List.copyOf(acquisitions).forEach(Acquisition::onClientClosed);
-            onWorkChanged();
-          }
-        });
+    EventLoop.execute(() -> {
+      if (!isClosing) {
+        isClosing = true;
+        closeTimer.set(CLOSE_TIMEOUT, this::finishClosing);
+        List.copyOf(acquisitions).forEach(Acquisition::onClientClosed);
+        onWorkChanged();
+      }
+    });
     return closed;
   }
 

@@ -191,11 +191,10 @@ final class EventLoop {
   /** Passes a failure to the uncaught exception handler, which is application code. */
   private static void report(Throwable failure) {
     try {
-      Threads.WORKERS.execute(
-          () -> {
-            throw new IllegalStateException("internal error in resplock's event loop", failure);
-          });
-    } catch (OutOfMemoryError e) {
+      Threads.WORKERS.execute(() -> {
+        throw new IllegalStateException("internal error in resplock's event loop", failure);
+      });
+    } catch (OutOfMemoryError _) {
       // There is no way left to report it.
     }
   }

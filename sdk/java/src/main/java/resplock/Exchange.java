@@ -25,8 +25,8 @@ abstract class Exchange {
   long deadline = NEVER;
 
   Backoff backoff = new Backoff();
-  Predicate<Object> isWellFormed = reply -> true;
-  Consumer<Exception> onFailure = failure -> {};
+  Predicate<Object> isWellFormed = _ -> true;
+  Consumer<Exception> onFailure = _ -> {};
 
   private Consumer<Outcome> onEnd;
   private long firstSentAt;

@@ -50,7 +50,7 @@ final class Handshake {
     connection.recordProgress();
     connection.awaitsCredentials = true;
     List<String> hello = hello();
-    connection.address = addresses.get(0); // the one to avoid if a caller loses patience first
+    connection.address = addresses.getFirst(); // the one to avoid if a caller loses patience first
     connection.awaitsCredentials = false;
     for (boolean isRetry = false; ; isRetry = true) {
       connect(addresses);

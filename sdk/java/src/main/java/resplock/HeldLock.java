@@ -100,12 +100,11 @@ public final class HeldLock implements AutoCloseable {
    */
   public void onLost(Consumer<? super LockLostException> listener) {
     requireNonNull(listener, "listener");
-    hold.ended.thenAccept(
-        reason -> {
-          if (reason != null) {
-            Threads.runOnWorker(() -> listener.accept(new LockLostException(name(), reason)));
-          }
-        });
+    hold.ended.thenAccept(reason -> {
+      if (reason != null) {
+        Threads.runOnWorker(() -> listener.accept(new LockLostException(name(), reason)));
+      }
+    });
   }
 
   /**

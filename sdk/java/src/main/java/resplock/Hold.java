@@ -105,11 +105,10 @@ final class Hold {
   /** Thread-safe. */
   void lose(Exception reason) {
     if (ended.complete(reason)) {
-      EventLoop.execute(
-          () -> {
-            stop();
-            engine.losses.log("lost the lock " + Failures.quote(name), reason);
-          });
+      EventLoop.execute(() -> {
+        stop();
+        engine.losses.log("lost the lock " + Failures.quote(name), reason);
+      });
     }
   }
 
@@ -238,22 +237,20 @@ final class Hold {
       call.deadline = Time.now() + timeLeft(); // after that, the lock expires anyway
       call.retryTimeout =
           Math.min(call.retryTimeout, Math.max(timeLeft(), Connection.REPLY_TIMEOUT));
-      call.start(
-          outcome -> {
-            Exception failure = outcome.failure();
-            finishRelease(call, Failures.isFinal(failure), judge(failure, call.isInDoubt()));
-          });
+      call.start(outcome -> {
+        Exception failure = outcome.failure();
+        finishRelease(call, Failures.isFinal(failure), judge(failure, call.isInDoubt()));
+      });
       return;
     }
     // The server may still have the lost lock, and a release also ends its lock-delay.
     var limit = new EventLoop.Timer();
     var lost = new Release(loss, null);
     limit.set(Cleanup.CALLER_TIMEOUT, () -> finishRelease(call, false, lost));
-    call.start(
-        outcome -> {
-          limit.cancel();
-          finishRelease(call, Failures.isFinal(outcome.failure()), lost);
-        });
+    call.start(outcome -> {
+      limit.cancel();
+      finishRelease(call, Failures.isFinal(outcome.failure()), lost);
+    });
   }
 
   private static Release judge(Exception failure, boolean isInDoubt) {

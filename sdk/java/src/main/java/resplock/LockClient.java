@@ -137,7 +137,7 @@ public final class LockClient implements AutoCloseable {
       throws InterruptedException {
     try {
       return Optional.of(await(name, options, Time.clampedNanos(maxWait)));
-    } catch (LockHeldException e) {
+    } catch (LockHeldException _) {
       return Optional.empty();
     }
   }

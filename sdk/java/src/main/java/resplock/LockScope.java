@@ -26,7 +26,7 @@ final class LockScope implements AutoCloseable {
     var scope = new LockScope();
     try (scope) {
       INNERMOST.set(scope);
-      lock.onLost(loss -> scope.interrupt());
+      lock.onLost(_ -> scope.interrupt());
       lock.ensureHeld();
       result = work.call(lock);
       if (Unfinished.takesOver(lock, result)) {

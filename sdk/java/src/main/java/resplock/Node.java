@@ -61,11 +61,10 @@ final class Node {
     if (lookup == null || (lookup.isDone() && Time.now() > freshUntil)) {
       long startedAt = Time.now();
       lookup =
-          Threads.WORKERS.submit(
-              () -> {
-                update(List.of(resolver.lookUp(url.host())), startedAt);
-                return null;
-              });
+          Threads.WORKERS.submit(() -> {
+            update(List.of(resolver.lookUp(url.host())), startedAt);
+            return null;
+          });
     }
     return lookup;
   }

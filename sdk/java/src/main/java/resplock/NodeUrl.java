@@ -33,7 +33,7 @@ record NodeUrl(boolean isTls, Credentials login, String host, int port, int data
       String where = "urls[" + urls.size() + "]: ";
       NodeUrl url = parse(text.strip(), where);
       urls.add(url);
-      if (url.database != urls.get(0).database) {
+      if (url.database != urls.getFirst().database) {
         throw new IllegalArgumentException(where + "all URLs must have the same database");
       }
     }
@@ -74,7 +74,7 @@ record NodeUrl(boolean isTls, Credentials login, String host, int port, int data
   private static String decode(String text, String where) {
     try {
       return URLDecoder.decode(text.replace("+", "%2B"), UTF_8); // only forms use + for a space
-    } catch (IllegalArgumentException e) {
+    } catch (IllegalArgumentException _) {
       throw new IllegalArgumentException(
           where + "invalid percent-encoding; write a % in the user or password as %25");
     }

@@ -24,7 +24,7 @@ final class OptionalCommands {
     Map<String, Merged> byName = new TreeMap<>();
     for (Connection.Command command : postponed) {
       List<String> words = command.onSend(Time.now());
-      Merged merged = byName.computeIfAbsent(words.get(0), Merged::new);
+      Merged merged = byName.computeIfAbsent(words.getFirst(), Merged::new);
       merged.parts.add(command);
       merged.arguments.add(words.get(1));
     }

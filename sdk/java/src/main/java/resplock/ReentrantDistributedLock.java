@@ -87,7 +87,7 @@ public final class ReentrantDistributedLock implements Lock {
     try {
       lockUninterruptibly(0);
       return true;
-    } catch (LockHeldException e) {
+    } catch (LockHeldException _) {
       return false;
     }
   }

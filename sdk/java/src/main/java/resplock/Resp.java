@@ -108,7 +108,7 @@ final class Resp {
         case '*', '>', '%' -> aggregate(in, kind, size(line, MAX_ITEMS), depth + 1);
         default -> throw unexpected(Failures.quote(kind + line));
       };
-    } catch (NumberFormatException e) {
+    } catch (NumberFormatException _) {
       throw unexpected(Failures.quote(kind + line));
     }
   }

@@ -51,7 +51,7 @@ record Settings(
   private static String hostName() {
     try (var reader = Files.newBufferedReader(Path.of("/proc/sys/kernel/hostname"))) {
       return reader.readLine();
-    } catch (IOException e) {
+    } catch (IOException _) {
       Map<String, String> variables = System.getenv();
       return variables.getOrDefault(
           "HOSTNAME", variables.getOrDefault("COMPUTERNAME", "localhost"));

@@ -30,7 +30,7 @@ final class Threads {
   static void runOnWorker(Runnable task) {
     try {
       WORKERS.execute(task);
-    } catch (OutOfMemoryError e) {
+    } catch (OutOfMemoryError _) {
       EventLoop.execute(
           () -> new EventLoop.Timer().set(START_RETRY_DELAY, () -> runOnWorker(task)));
     }

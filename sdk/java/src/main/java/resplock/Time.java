@@ -62,7 +62,7 @@ final class Time {
     try (var file = new FileInputStream("/proc/uptime")) {
       String text = new String(file.readNBytes(64), StandardCharsets.US_ASCII);
       return Double.parseDouble(text.split(" ", 2)[0]) * SECOND;
-    } catch (IOException | NumberFormatException | SecurityException e) {
+    } catch (IOException | NumberFormatException | SecurityException _) {
       return Double.NaN;
     }
   }
@@ -76,7 +76,7 @@ final class Time {
   }
 
   static long clampedNanos(Duration duration) {
-    return Math.max(0, Math.min(TimeUnit.NANOSECONDS.convert(duration), NEVER));
+    return Math.clamp(TimeUnit.NANOSECONDS.convert(duration), 0, NEVER);
   }
 
   /**

@@ -57,7 +57,7 @@ final class TlsTransport extends Transport {
         engine.setUseClientMode(true);
         engine.beginHandshake();
         Cipher.getInstance("AES/GCM/NoPadding");
-      } catch (IOException | GeneralSecurityException e) {
+      } catch (IOException | GeneralSecurityException _) {
         // If it matters, the first connection reports it.
       }
     }

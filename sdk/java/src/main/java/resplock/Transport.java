@@ -79,7 +79,7 @@ class Transport {
   static void closeQuietly(Closeable resource) {
     try {
       resource.close();
-    } catch (IOException e) {
+    } catch (IOException _) {
       // The descriptor is released anyway, and no data depends on it.
     }
   }

@@ -43,7 +43,7 @@ final class Unfinished {
     if (work == null || work == Thread.currentThread() || !lock.isHeld() || hasEnded(work)) {
       return false;
     } else if (work instanceof CompletionStage<?> stage) {
-      stage.whenComplete((value, failure) -> lock.hold.release());
+      stage.whenComplete((_, _) -> lock.hold.release());
     } else if (work instanceof Future<?> || work instanceof Thread || work instanceof Process) {
       Threads.runOnWorker(() -> releaseAfter(work, lock.hold));
     } else if (IS_LAZY.get(work.getClass())) {
@@ -80,7 +80,7 @@ final class Unfinished {
   private static void track(Hold hold, Object work) {
     RUNNING.compute(
         hold.name,
-        (name, known) -> {
+        (_, known) -> {
           Map<Hold, Object> all = known == null ? new ConcurrentHashMap<>() : known;
           all.put(hold, work);
           return all;
@@ -88,7 +88,7 @@ final class Unfinished {
     // Not at the start of the release, or another thread's acquire could still overtake it.
     hold.ended
         .thenCompose(loss -> loss == null ? hold.released : CompletableFuture.completedFuture(null))
-        .thenRun(() -> RUNNING.computeIfPresent(hold.name, (name, all) -> without(hold, all)));
+        .thenRun(() -> RUNNING.computeIfPresent(hold.name, (_, all) -> without(hold, all)));
   }
 
   private static Map<Hold, Object> without(Hold hold, Map<Hold, Object> all) {
@@ -97,25 +97,24 @@ final class Unfinished {
   }
 
   private static boolean hasEnded(Object work) {
-    if (work instanceof CompletableFuture<?> stage) {
+    return switch (work) {
       // A minimal stage has no isDone, and an earlier copy is only one of its dependents.
-      return stage.toCompletableFuture().isDone();
-    }
-    return (work instanceof Future<?> future && future.isDone())
-        || (work instanceof Thread thread && !thread.isAlive())
-        || (work instanceof Process process && !process.isAlive());
+      case CompletableFuture<?> stage -> stage.toCompletableFuture().isDone();
+      case Future<?> future -> future.isDone();
+      case Thread thread -> !thread.isAlive();
+      case Process process -> !process.isAlive();
+      default -> false;
+    };
   }
 
   private static void releaseAfter(Object work, Hold hold) {
     try {
-      if (work instanceof Future<?> future) {
-        future.get();
-      } else if (work instanceof Process process) {
-        process.waitFor();
-      } else {
-        ((Thread) work).join();
+      switch (work) {
+        case Future<?> future -> future.get();
+        case Process process -> process.waitFor();
+        default -> ((Thread) work).join();
       }
-    } catch (ExecutionException | CancellationException | InterruptedException e) {
+    } catch (ExecutionException | CancellationException | InterruptedException _) {
       // The application gets the failure from its future, and nothing interrupts a worker.
     } finally {
       hold.release();

@@ -49,7 +49,7 @@ final class Wait extends Exchange {
 
     @Override
     List<String> onSend(long now) {
-      long wait = Math.max(Math.min(deadline - now, MAX_WAIT), MILLISECOND);
+      long wait = Math.clamp(deadline - now, MILLISECOND, MAX_WAIT);
       startedAt = now;
       timesOutAt = now + wait - wait / 50; // allows for clock drift
       earliestTimeout = earliestTimeout == 0 ? timesOutAt : earliestTimeout;

@@ -1,6 +1,6 @@
 /**
  * Distributed locks with fencing tokens, automatic renewal, loss notification, a fair queue and
- * failover. The Maven artifact is {@code resplock:resplock}. It needs Java 17, and a resplock
+ * failover. The Maven artifact is {@code resplock:resplock}. It needs Java 25, and a resplock
  * server of version 0.11.0 or later.
  *
  * <pre>{@code

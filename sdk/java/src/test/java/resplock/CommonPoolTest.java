@@ -52,7 +52,7 @@ class CommonPoolTest extends Fixture {
   @ParameterizedTest
   @ValueSource(strings = {"acquire", "lock", "join"})
   void tasksTakeTurns(String method) throws Exception {
-    Callable<Object> scoped = () -> client.withLock(name, lock -> null);
+    Callable<Object> scoped = () -> client.withLock(name, _ -> null);
     Runnable task =
         switch (method) {
           case "acquire" -> () -> ForkJoinTask.adapt(scoped).invoke();
@@ -66,17 +66,16 @@ class CommonPoolTest extends Fixture {
   void taskDoesNotReenterLockOfBlockedTask() throws Exception {
     var outer = client.reentrantLock(name);
     var started =
-        supplyAsync(
-            () -> {
-              outer.lock();
-              try {
-                var rivals = fanOut(() -> lockAndUnlock(name));
-                lockAndUnlock(name + "/inner");
-                return rivals;
-              } finally {
-                outer.unlock();
-              }
-            });
+        supplyAsync(() -> {
+          outer.lock();
+          try {
+            var rivals = fanOut(() -> lockAndUnlock(name));
+            lockAndUnlock(name + "/inner");
+            return rivals;
+          } finally {
+            outer.unlock();
+          }
+        });
     started.get(30, SECONDS).get(30, SECONDS);
   }
 

@@ -80,7 +80,7 @@ final class FakeNode implements AutoCloseable {
   }
 
   List<List<String>> received(String command) {
-    return received.computeIfAbsent(command, name -> new CopyOnWriteArrayList<>());
+    return received.computeIfAbsent(command, _ -> new CopyOnWriteArrayList<>());
   }
 
   List<List<String>> await(String command, int count) {
@@ -105,7 +105,7 @@ final class FakeNode implements AutoCloseable {
         connections.add(channel);
         Threads.daemon("fake", () -> serve(channel)).start();
       }
-    } catch (IOException e) {
+    } catch (IOException _) {
       // The test has ended.
     }
   }
@@ -128,7 +128,7 @@ final class FakeNode implements AutoCloseable {
         isSilent |= reply.equals(SILENCE);
         channel.write(UTF_8.encode(isSilent ? "" : render(command, reply)));
       }
-    } catch (IOException | InterruptedException e) {
+    } catch (IOException | InterruptedException _) {
       // The client has disconnected.
     } finally {
       connections.remove(channel);

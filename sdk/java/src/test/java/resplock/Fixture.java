@@ -34,7 +34,7 @@ abstract class Fixture {
   private final ArrayDeque<AutoCloseable> resources = new ArrayDeque<>();
 
   Fixture() {
-    Thread.setDefaultUncaughtExceptionHandler((thread, error) -> uncaught.add(error));
+    Thread.setDefaultUncaughtExceptionHandler((_, error) -> uncaught.add(error));
   }
 
   @AfterEach
@@ -102,11 +102,10 @@ abstract class Fixture {
   static AutoCloseable pauseLoop() {
     var paused = new CompletableFuture<Void>();
     var resumed = new CompletableFuture<Void>();
-    EventLoop.execute(
-        () -> {
-          paused.complete(null);
-          resumed.join();
-        });
+    EventLoop.execute(() -> {
+      paused.complete(null);
+      resumed.join();
+    });
     paused.join();
     return () -> resumed.complete(null);
   }

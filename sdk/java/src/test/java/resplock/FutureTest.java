@@ -36,19 +36,18 @@ class FutureTest extends Fixture {
     CompletableFuture<?> request =
         switch (kind) {
           case "withLockAsync" ->
-              client.withLockAsync(name, lock -> completedFuture(hasWorked.getAndSet(true)));
+              client.withLockAsync(name, _ -> completedFuture(hasWorked.getAndSet(true)));
           case "acquireAsync" -> client.acquireAsync(name);
-          default -> client.acquireAsync(name).thenAccept(lock -> hasWorked.set(true));
+          default -> client.acquireAsync(name).thenAccept(_ -> hasWorked.set(true));
         };
     var inFallback = new CompletableFuture<Throwable>();
     var gate = new CompletableFuture<Void>();
     closing(() -> gate.complete(null));
-    request.exceptionally(
-        failure -> {
-          inFallback.complete(failure);
-          gate.join();
-          return null;
-        });
+    request.exceptionally(failure -> {
+      inFallback.complete(failure);
+      gate.join();
+      return null;
+    });
     request.orTimeout(300, MILLISECONDS);
     assertInstanceOf(TimeoutException.class, inFallback.get());
     holder.close();
@@ -73,20 +72,19 @@ class FutureTest extends Fixture {
   void callbacksMayWaitForNestedLocks(boolean usesJoin) throws Exception {
     var futures =
         IntStream.range(0, 40)
-            .mapToObj(
-                i ->
-                    client.withLockAsync(
-                        name + i,
-                        outer -> {
-                          var nested =
-                              client.withLockAsync(outer.name() + "/", l -> completedFuture(i));
-                          if (!usesJoin) { // as in Reactor's block()
-                            var done = new Semaphore(0);
-                            nested.thenRun(done::release);
-                            done.acquireUninterruptibly();
-                          }
-                          return completedFuture(nested.join());
-                        }))
+            .mapToObj(i ->
+                client.withLockAsync(
+                    name + i,
+                    outer -> {
+                      var nested =
+                          client.withLockAsync(outer.name() + "/", _ -> completedFuture(i));
+                      if (!usesJoin) { // as in Reactor's block()
+                        var done = new Semaphore(0);
+                        nested.thenRun(done::release);
+                        done.acquireUninterruptibly();
+                      }
+                      return completedFuture(nested.join());
+                    }))
             .toList();
     for (int i = 0; i < futures.size(); i++) {
       assertEquals(i, futures.get(i).get(20, SECONDS));

@@ -102,7 +102,7 @@ class HoldTest extends Fixture {
           gate.join();
         };
     FakeNode node = node().on("ACQUIRE", HANG_UP, DEFAULT);
-    LockClient client = closing(builder(node).logger(new SinkLogger(line -> block.run())).build());
+    LockClient client = closing(builder(node).logger(new SinkLogger(_ -> block.run())).build());
     closing(() -> gate.complete(null));
     try (var pause = pauseLoop()) {
       for (int i = 0; i < 8; i++) {
@@ -111,7 +111,7 @@ class HoldTest extends Fixture {
     }
     eventually("the logger and all futures to block", () -> blocked.get() == 9);
     HeldLock lock = client.acquire("k", ttl(4000));
-    lock.onLost(loss -> block.run());
+    lock.onLost(_ -> block.run());
     node.on("RENEW", NOT_HELD);
     assertContains("NOTHELD", awaitLoss(lock));
   }

@@ -71,7 +71,7 @@ class LeakTest extends Fixture {
 
   private static WeakReference<?> releaseWithListener(LockClient client) throws Exception {
     HeldLock lock = client.acquire("k", LONG_TTL);
-    lock.onLost(loss -> lock.close());
+    lock.onLost(_ -> lock.close());
     lock.close();
     return new WeakReference<>(lock.hold);
   }

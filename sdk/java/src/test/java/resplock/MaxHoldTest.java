@@ -39,7 +39,7 @@ class MaxHoldTest extends Fixture {
     long start = Time.now();
     assertThrows(
         LockLostException.class,
-        () -> client.runWithLock("k", limited(LONG_TTL, 300), l -> new CountDownLatch(1).await()));
+        () -> client.runWithLock("k", limited(LONG_TTL, 300), _ -> new CountDownLatch(1).await()));
     assertTrue(Time.since(start) >= (700 + 300) * MILLISECOND);
   }
 

@@ -58,10 +58,9 @@ class MisuseTest extends Fixture {
         unfinished,
         kind.equals("nested")
             ? client
-                .withLockAsync(
-                    "job", OPTIONS, lock -> CompletableFuture.completedFuture(unfinished))
+                .withLockAsync("job", OPTIONS, _ -> CompletableFuture.completedFuture(unfinished))
                 .get()
-            : client.withLock("job", OPTIONS, lock -> unfinished));
+            : client.withLock("job", OPTIONS, _ -> unfinished));
     assertEquals(List.of(), node.received("RELEASE"));
     node.await("RENEW", 1);
     assertEquals(List.of(), node.received("RELEASE"));
@@ -77,16 +76,15 @@ class MisuseTest extends Fixture {
     var work = new CompletableFuture<Integer>();
     CompletionStage<Integer> releases =
         client
-            .withLock("job", lock -> isMinimal ? work.minimalCompletionStage() : work)
-            .thenApply(
-                value -> {
-                  if (call.equals("acquire")) {
-                    client.acquireAsync("job").join();
-                  } else {
-                    client.close();
-                  }
-                  return node.received("RELEASE").size();
-                });
+            .withLock("job", _ -> isMinimal ? work.minimalCompletionStage() : work)
+            .thenApply(_ -> {
+              if (call.equals("acquire")) {
+                client.acquireAsync("job").join();
+              } else {
+                client.close();
+              }
+              return node.received("RELEASE").size();
+            });
     work.complete(0);
     assertEquals(1, releases.toCompletableFuture().get());
   }
@@ -103,7 +101,7 @@ class MisuseTest extends Fixture {
             return super.isDone();
           }
         };
-    assertSame(work, client.withLock("job", lock -> work));
+    assertSame(work, client.withLock("job", _ -> work));
     inspections.set(0);
     client.acquire("other").close();
     assertEquals(0, inspections.get());
@@ -114,18 +112,18 @@ class MisuseTest extends Fixture {
   void lockIsHeldUntilReturnedProcessExits() throws Exception {
     FakeNode node = node();
     LockClient client = client(node);
-    Process child = client.withLock("job", lock -> new ProcessBuilder("cat").start());
+    Process child = client.withLock("job", _ -> new ProcessBuilder("cat").start());
     assertEquals(List.of(), node.received("RELEASE"));
     child.getOutputStream().close();
     node.await("RELEASE", 1);
-    assertSame(child, client.withLock("job", lock -> child));
+    assertSame(child, client.withLock("job", _ -> child));
     assertEquals(2, node.received("RELEASE").size());
   }
 
   @Test
   void finishedResultIsReleasedBeforeReturn() throws Exception {
     FakeNode node = node();
-    client(node).withLock("job", lock -> CompletableFuture.completedStage(1));
+    client(node).withLock("job", _ -> CompletableFuture.completedStage(1));
     assertEquals(1, node.received("RELEASE").size());
   }
 
@@ -136,10 +134,10 @@ class MisuseTest extends Fixture {
     for (Object lazy : List.of(Stream.of(1), new SubmissionPublisher<>())) {
       assertContains(
           "without the lock",
-          assertThrows(IllegalStateException.class, () -> client.withLock("job", lock -> lazy)));
+          assertThrows(IllegalStateException.class, () -> client.withLock("job", _ -> lazy)));
       assertContains(
           "without the lock",
-          failureOf(client.withLockAsync("job", lock -> CompletableFuture.completedFuture(lazy))));
+          failureOf(client.withLockAsync("job", _ -> CompletableFuture.completedFuture(lazy))));
     }
     assertEquals(4, node.received("RELEASE").size());
   }

@@ -135,7 +135,7 @@ class PreferLeaderTest extends Fixture {
     FakeNode first = follower();
     FakeNode leader = closing(new FakeNode(addresses[1], first.port())).on("HELLO", LEADER);
     LockClient.Builder builder = preferring().urls("redis://locks.test:" + first.port() + "/3");
-    builder.resolver = host -> addresses;
+    builder.resolver = _ -> addresses;
     useUntil(closing(builder.build()), leader, "ACQUIRE", 1);
     assertEquals(List.of("SELECT", "3"), leader.received("SELECT").get(0));
   }

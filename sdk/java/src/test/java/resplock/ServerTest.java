@@ -142,7 +142,7 @@ class ServerTest extends Fixture {
   @Test
   void withLockPassesOnResultsAndExceptions() throws Exception {
     assertEquals(name, client.withLock(name, HeldLock::name));
-    assertThrows(IOException.class, () -> client.withLock(name, lock -> Files.size(Path.of(name))));
+    assertThrows(IOException.class, () -> client.withLock(name, _ -> Files.size(Path.of(name))));
     assertFree();
   }
 
@@ -154,7 +154,7 @@ class ServerTest extends Fixture {
             () ->
                 client.runWithLock(
                     name,
-                    lock -> {
+                    _ -> {
                       assertTrue(SERVER.breakLock(name));
                       new CountDownLatch(1).await();
                     }));
@@ -176,7 +176,7 @@ class ServerTest extends Fixture {
         () ->
             client.runWithLock(
                 name,
-                outer -> {
+                _ -> {
                   assertThrows(
                       LockLostException.class, () -> client.runWithLock(name + "/inner", loseBoth));
                   assertTrue(Thread.currentThread().isInterrupted());
@@ -192,7 +192,7 @@ class ServerTest extends Fixture {
         () ->
             losing.runWithLock(
                 name,
-                lock -> {
+                _ -> {
                   throw new InterruptedException();
                 }));
     assertTrue(Thread.interrupted());
@@ -208,17 +208,16 @@ class ServerTest extends Fixture {
         failureOf(
             client.withLockAsync(
                 name,
-                lock -> {
+                _ -> {
                   throw rejection;
                 })));
-    assertInstanceOf(
-        NullPointerException.class, failureOf(client.withLockAsync(name, lock -> null)));
+    assertInstanceOf(NullPointerException.class, failureOf(client.withLockAsync(name, _ -> null)));
     assertFree();
     Throwable loss =
         failureOf(
             client.withLockAsync(
                 name,
-                lock -> {
+                _ -> {
                   SERVER.breakLock(name);
                   return CompletableFuture.failedFuture(rejection);
                 }));
@@ -238,7 +237,7 @@ class ServerTest extends Fixture {
             });
     HeldLock lock = started.get();
     running.cancel(true);
-    var waiting = client.withLockAsync(name, unused -> work);
+    var waiting = client.withLockAsync(name, _ -> work);
     awaitWaiters(1);
     waiting.cancel(true);
     awaitWaiters(0);
@@ -279,15 +278,14 @@ class ServerTest extends Fixture {
     ReentrantDistributedLock view = client.reentrantLock(name);
     HeldLock holder = client.acquire(name);
     var waiter =
-        new Task<>(
-            () -> {
-              view.lock();
-              try {
-                return Thread.currentThread().isInterrupted();
-              } finally {
-                view.unlock();
-              }
-            });
+        new Task<>(() -> {
+          view.lock();
+          try {
+            return Thread.currentThread().isInterrupted();
+          } finally {
+            view.unlock();
+          }
+        });
     awaitWaiters(1);
     waiter.thread.interrupt();
     holder.close();

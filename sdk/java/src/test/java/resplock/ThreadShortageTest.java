@@ -20,16 +20,15 @@ class ThreadShortageTest extends Fixture {
     ThreadFactory factory = pool.getThreadFactory();
     closing(() -> pool.setThreadFactory(factory));
     var failures = new AtomicInteger(3);
-    pool.setThreadFactory(
-        task ->
-            failures.getAndDecrement() <= 0
-                ? factory.newThread(task)
-                : new Thread(task) {
-                  @Override
-                  public synchronized void start() {
-                    throw new OutOfMemoryError("unable to create native thread");
-                  }
-                });
+    pool.setThreadFactory(task ->
+        failures.getAndDecrement() <= 0
+            ? factory.newThread(task)
+            : new Thread(task) {
+              @Override
+              public synchronized void start() {
+                throw new OutOfMemoryError("unable to create native thread");
+              }
+            });
   }
 
   @Test
@@ -37,11 +36,10 @@ class ThreadShortageTest extends Fixture {
     FakeNode node = node();
     LockClient client = client(node);
     var work =
-        new Task<>(
-            () -> {
-              client.runWithLock("k", ttl(3000), lock -> new CountDownLatch(1).await());
-              return null;
-            });
+        new Task<>(() -> {
+          client.runWithLock("k", ttl(3000), _ -> new CountDownLatch(1).await());
+          return null;
+        });
     node.await("RENEW", 1);
     starve(Threads.WORKERS);
     node.on("RENEW", "-NOTHELD x\r\n");
