@@ -41,6 +41,7 @@ final class LockScope implements AutoCloseable {
   }
 
   /** Releases the lock, and throws if a loss takes precedence over the work's failure. */
+  @SuppressWarnings("ReferenceEquality") // combine returns one of its arguments
   private void releaseAfter(Throwable failure, HeldLock lock) {
     try {
       lock.close();

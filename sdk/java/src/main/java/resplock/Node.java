@@ -70,8 +70,8 @@ final class Node {
   }
 
   private synchronized void update(List<InetAddress> found, long startedAt) {
-    addresses =
-        sorted(found, Comparator.comparing(addresses::indexOf)); // known ones keep their order
+    // Known addresses keep their order.
+    addresses = sorted(found, Comparator.comparingInt(addresses::indexOf));
     // The client may be trying another URL now, so the result of a slow lookup has to last a while.
     freshUntil = Time.now() + Math.min(2 * Time.since(startedAt), Connection.STALL_TIMEOUT);
   }

@@ -48,6 +48,7 @@ class Transport {
   }
 
   /** Waits for the next value. The socket must be in blocking mode. */
+  @SuppressWarnings("ReferenceEquality") // INCOMPLETE is a sentinel
   final Object take() throws IOException {
     Object value;
     while ((value = poll()) == Resp.INCOMPLETE) {
