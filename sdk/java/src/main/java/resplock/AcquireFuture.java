@@ -3,7 +3,10 @@ package resplock;
 import static java.util.Objects.requireNonNull;
 
 import java.util.concurrent.CompletableFuture;
-import java.util.concurrent.Executor;
+import java.util.concurrent.ExecutionException;
+import java.util.concurrent.ForkJoinTask;
+import java.util.concurrent.TimeUnit;
+import java.util.concurrent.TimeoutException;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.function.BooleanSupplier;
 
@@ -67,10 +70,32 @@ final class AcquireFuture<T> extends CompletableFuture<T> {
     return new AcquireFuture<>(request);
   }
 
-  /** Hides the common pool, whose tasks {@code join} would otherwise run; see {@link Blocking}. */
   @Override
-  public Executor defaultExecutor() {
-    return task -> super.defaultExecutor().execute(task);
+  public T join() {
+    return wouldRunOtherTasks() ? Blocking.join(this) : super.join();
+  }
+
+  @Override
+  public T get() throws InterruptedException, ExecutionException {
+    return wouldRunOtherTasks() ? Blocking.get(this) : super.get();
+  }
+
+  @Override
+  public T get(long timeout, TimeUnit unit)
+      throws InterruptedException, ExecutionException, TimeoutException {
+    if (!wouldRunOtherTasks()) {
+      return super.get(timeout, unit);
+    }
+    Blocking.awaitAtMost(this, unit.toNanos(timeout));
+    if (!isDone()) {
+      throw new TimeoutException();
+    }
+    return super.get();
+  }
+
+  /** Returns whether the inherited waits are unsafe; see {@link Blocking}. */
+  private boolean wouldRunOtherTasks() {
+    return !isDone() && ForkJoinTask.inForkJoinPool();
   }
 
   @Override

@@ -50,13 +50,17 @@ class CommonPoolTest extends Fixture {
   }
 
   @ParameterizedTest
-  @ValueSource(strings = {"acquire", "lock", "join"})
+  @ValueSource(strings = {"acquire", "lock", "join", "get", "timedGet"})
   void tasksTakeTurns(String method) throws Exception {
     Callable<Object> scoped = () -> client.withLock(name, _ -> null);
+    Callable<HeldLock> get = () -> client.acquireAsync(name).get();
+    Callable<HeldLock> timedGet = () -> client.acquireAsync(name).get(30, SECONDS);
     Runnable task =
         switch (method) {
           case "acquire" -> () -> ForkJoinTask.adapt(scoped).invoke();
           case "lock" -> () -> lockAndUnlock(name);
+          case "get" -> () -> ForkJoinTask.adapt(get).invoke().close();
+          case "timedGet" -> () -> ForkJoinTask.adapt(timedGet).invoke().close();
           default -> () -> client.acquireAsync(name).join().close();
         };
     supplyAsync(() -> fanOut(task)).get().get(30, SECONDS);
