@@ -1,10 +1,11 @@
 """Execute a Containerfile in chroot directories, on machines that cannot run containers. Requires root.
 
-usage: follow_containerfile.py [--build-arg NAME=VALUE] CONTAINERFILE CONTEXT BASE PLACE
-       follow_containerfile.py [--build-arg NAME=VALUE] CONTAINERFILE
+usage: follow_containerfile.py CONTAINERFILE CONTEXT BASE PLACE
+       follow_containerfile.py CONTAINERFILE
 
 CONTEXT is the build context for COPY, and BASE is the root file system that every FROM starts from. It must
 have the Debian release that FROM names; the second form prints that release's codename, for debootstrap.
+conda-forge's Python stands in for that of the base image, so this needs micromamba.
 Each stage becomes a directory in PLACE, numbered from 0. In the last stage, /start runs the image's
 entry point with the arguments that it is given.
 """
@@ -17,7 +18,6 @@ import re
 import shlex
 import subprocess
 import sys
-from collections.abc import Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 from string import Template
@@ -25,8 +25,8 @@ from string import Template
 IGNORED_INSTRUCTIONS = {"CMD", "EXPOSE", "HEALTHCHECK", "STOPSIGNAL", "VOLUME"}
 """Instructions that only provide metadata for the container runtime, and are ignored."""
 CODENAMES = {
-    "docker.io/library/debian:12-slim": "bookworm",
-    "docker.io/library/debian:13-slim": "trixie",
+    "docker.io/library/python:3.14-slim-trixie": "trixie",
+    "docker.io/library/debian:12-slim": "bookworm",  # of the previous release, for `make kubernetes`
 }
 """The base images for which a root file system from debootstrap can stand in."""
 
@@ -37,16 +37,9 @@ def instructions(text: str) -> list[tuple[str, str]]:
     return [line.partition(" ")[::2] for line in lines if line]
 
 
-def base_image(text: str, build_args: Sequence[str] = ()) -> str:
-    """Return the image that all stages start from, which is a key of CODENAMES, or exit.
-
-    build_args: NAME=VALUE for each ARG whose default is replaced.
-    """
+def base_image(text: str) -> str:
+    """Return the image that all stages start from, which is a key of CODENAMES, or exit."""
     values = dict(rest.partition("=")[::2] for name, rest in instructions(text) if name == "ARG")
-    for name, _, value in (each.partition("=") for each in build_args):
-        if name not in values:
-            sys.exit(f"--build-arg {name}: the Containerfile has no such ARG")
-        values[name] = value
     images = {
         Template(rest.split()[0]).substitute(values)
         for name, rest in instructions(text)
@@ -97,14 +90,25 @@ class Stage:
         start.chmod(0o755)
 
 
+def add_python(image: str, tree: Path) -> None:
+    """Add to a minimal Debian what `image` has in addition, if that is one of Python's images."""
+    if "/python:" not in image:
+        return
+    # Not in /usr/local, as in the real image, where conda-forge's libraries would hide Debian's.
+    fetch = Path(__file__).with_name("fetch-python")
+    subprocess.run([fetch, tree.resolve() / "opt/python", "/opt/python"], check=True)
+    Stage(tree).run(
+        "ln -s /opt/python/bin/python3 /usr/local/bin/ && apt-get update && "
+        "DEBIAN_FRONTEND=noninteractive apt-get install --yes --no-install-recommends ca-certificates"
+    )
+
+
 def execute(text: str, context: Path, base: Path, output_dir: Path) -> None:
     """Execute the instructions of a Containerfile, with `base` in place of its base image."""
     stages: dict[str, Stage] = {}
     for name, rest in instructions(text):
         words = rest.split()
         match name:
-            case "ARG" if not stages:
-                pass  # only FROM can use it
             case "FROM":
                 tree = output_dir / str(len(stages))
                 stage = stages[words[-1]] = Stage(tree)
@@ -132,18 +136,18 @@ def execute(text: str, context: Path, base: Path, output_dir: Path) -> None:
 
 def main() -> None:
     parser = argparse.ArgumentParser(usage=__doc__)
-    parser.add_argument("--build-arg", action="append", default=[])
     parser.add_argument("containerfile", type=Path)
     parser.add_argument("directories", type=Path, nargs="*")
     options = parser.parse_args()
     text = options.containerfile.read_text()
-    image = base_image(text, options.build_arg)
+    image = base_image(text)
     if not options.directories:
         sys.stdout.write(f"{CODENAMES[image]}\n")
         return
     context, base, output_dir = options.directories
     if f"VERSION_CODENAME={CODENAMES[image]}" not in (base / "etc/os-release").read_text().split():
         sys.exit(f"FROM names {image}, but {base} is not Debian {CODENAMES[image]}")
+    add_python(image, base)
     execute(text, context, base, output_dir)
 
 

@@ -1,10 +1,11 @@
 """List the third-party code in an environment that contains only resplock and its dependencies.
 
-usage: PYTHON third_party.py notices          print the license notices
-       PYTHON third_party.py sbom < SBOM      complete a CycloneDX SBOM of the environment
+usage: PYTHON third_party.py notices [CONDA]          print the license notices
+       PYTHON third_party.py sbom [CONDA] < SBOM      complete a CycloneDX SBOM of the environment
 
 PYTHON is the environment's interpreter. SBOM tools read the metadata of Python packages, which omits the
-libraries that are linked into their wheels. deploy/licenses/embedded.toml lists those.
+libraries that are linked into their wheels. deploy/licenses/embedded.toml lists those. If the interpreter is
+bundled too, CONDA is the conda environment from which it was copied.
 """
 
 from __future__ import annotations
@@ -76,6 +77,14 @@ _VERSIONS: dict[str, Callable[[], str]] = {
 """The libraries that report their version. For the others, a version in a list would soon be outdated."""
 
 
+_CONDA_CPES = {
+    "libsqlite": "sqlite:sqlite",
+    "libzlib": "zlib:zlib",
+    "openssl": "openssl:openssl",
+    "python": "python:python",
+}
+
+
 def normalized(name: str) -> str:
     """Return a package's name as in PEP 503."""
     return re.sub(r"[-_.]+", "-", name).lower()
@@ -113,13 +122,38 @@ def notices(packages: Iterable[metadata.Distribution]) -> str:
     return "\n".join(sections)
 
 
+def conda_packages(environment: Path, bundle: Path) -> list[dict[str, Any]]:
+    """Return the records of a conda environment's packages that have a file in `bundle`."""
+
+    def is_bundled(name: str) -> bool:
+        file = (bundle / name).resolve()
+        return file.is_file() and file.is_relative_to(
+            bundle.resolve()
+        )  # not a link to the system's
+
+    records = [
+        json.loads(file.read_text()) for file in sorted(environment.glob("conda-meta/*.json"))
+    ]
+    return [record for record in records if any(map(is_bundled, record["files"]))]
+
+
+def conda_notice(record: dict[str, Any]) -> str:
+    """Return the license of a conda package. Exit if it is missing."""
+    title = f"{record['name']} {record['version']}, from conda-forge: {record['license']}"
+    files = sorted(Path(record["extracted_package_dir"], "info", "licenses").rglob("*"))
+    texts = [file.read_text("utf-8") for file in files if file.is_file()]
+    if not texts and record["license"] != "blessing":  # SQLite is in the public domain
+        sys.exit(f"third_party: found no license file for {title}")
+    return _section(title, texts)
+
+
 def _section(title: str, texts: list[str]) -> str:
     rule = "=" * 80
     return f"{rule}\n{title}\n{rule}\n" + "".join(f"\n{text.rstrip()}\n" for text in texts if text)
 
 
-def complete_sbom(sbom: dict[str, Any]) -> None:
-    """Add each embedded library as a dependency of its package, and make resplock the SBOM's subject."""
+def complete_sbom(sbom: dict[str, Any], conda: Iterable[dict[str, Any]] = ()) -> None:
+    """Add the embedded libraries and the `conda` packages, and make resplock the SBOM's subject."""
     edges = {each["ref"]: each for each in sbom["dependencies"]}
     packages = list(sbom["components"])
     for package in packages:
@@ -129,6 +163,10 @@ def complete_sbom(sbom: dict[str, Any]) -> None:
             sbom["dependencies"].append({"ref": reference})
             edges[package["bom-ref"]].setdefault("dependsOn", []).append(reference)
     (subject,) = (each for each in packages if each["name"] == "resplock")
+    for component in map(_conda_component, conda):
+        sbom["components"].append(component)
+        sbom["dependencies"].append({"ref": component["bom-ref"]})
+        edges[subject["bom-ref"]].setdefault("dependsOn", []).append(component["bom-ref"])
     sbom["components"].remove(subject)
     subject.pop("externalReferences", None)  # the path of the wheel on the build machine
     sbom["metadata"]["component"] = subject | {"type": "application"}
@@ -151,13 +189,31 @@ def _component(library: Library) -> dict[str, Any]:
     return component
 
 
+def _conda_component(record: dict[str, Any]) -> dict[str, Any]:
+    name, version = record["name"], record["version"]
+    qualifiers = f"build={record['build']}&channel=conda-forge&subdir={record['subdir']}"
+    component = {
+        "bom-ref": f"conda-forge/{name}",
+        "type": "library",
+        "name": name,
+        "version": version,
+        "licenses": [{"expression": record["license"]}],
+        "purl": f"pkg:conda/{name}@{version}?{qualifiers}",
+    }
+    if name in _CONDA_CPES:
+        component["cpe"] = f"cpe:2.3:a:{_CONDA_CPES[name]}:{version}:*:*:*:*:*:*:*"
+    return component
+
+
 def main() -> None:
-    match sys.argv[1:]:
+    conda = conda_packages(Path(sys.argv[2]), Path(sys.prefix)) if sys.argv[2:] else []
+    match sys.argv[1:2]:
         case ["notices"]:
-            sys.stdout.buffer.write(notices(metadata.distributions()).encode())
+            sections = [notices(metadata.distributions()), *map(conda_notice, conda)]
+            sys.stdout.buffer.write("\n".join(sections).encode())
         case ["sbom"]:
             sbom = json.load(sys.stdin.buffer)
-            complete_sbom(sbom)
+            complete_sbom(sbom, conda)
             sys.stdout.write(json.dumps(sbom, indent=2) + "\n")
         case _:
             sys.exit(__doc__)

@@ -11,10 +11,6 @@ on:
         description: The name under which to store the logs and any packages
         type: string
         required: true
-      debian:
-        description: The codename of the Debian release
-        type: string
-        default: bookworm
 
 permissions:
   contents: read
@@ -23,7 +19,7 @@ jobs:
   run:
     runs-on: ubuntu-24.04
     container:
-      image: buildpack-deps:${{ inputs.debian }}-scm
+      image: buildpack-deps:bookworm-scm # the oldest supported Debian, so that the packages fit every later one
       # The tests create namespaces, mount file systems and leave orphans to reap.
       options: --privileged --init --volume /tmp --volume /var/tmp
     steps:

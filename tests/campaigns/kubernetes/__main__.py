@@ -31,19 +31,12 @@ def main() -> int:
     parser.add_argument(
         "--shell", action="store_true", help="open a shell in the cluster instead of the drill"
     )
-    parser.add_argument(
-        "--build-arg",
-        action="append",
-        default=[],
-        metavar="NAME=VALUE",
-        help="for the current image's Containerfile, such as DEBIAN_VERSION=13",
-    )
     options, for_pytest = parser.parse_known_args()
-    base = os.environ["DRILL_BASE_IMAGE"] = current_base(options.build_arg)
+    base = os.environ["DRILL_BASE_IMAGE"] = current_base()
     signal.signal(signal.SIGTERM, lambda number, _: sys.exit(128 + number))  # clean up
     with tempfile.TemporaryDirectory(prefix="resplock-images-") as temporary:
         builder = Builder(Path(temporary))
-        current = builder.current(options.build_arg, compiled=not options.pure_python)
+        current = builder.current(compiled=not options.pure_python)
         archives = [builder.base(base), builder.previous(), current]
     # After an interrupt, the cluster's processes can still write here for a moment.
     with tempfile.TemporaryDirectory(prefix="resplock-k8s-", ignore_cleanup_errors=True) as state:

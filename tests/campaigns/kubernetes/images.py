@@ -1,6 +1,6 @@
 """Build the drill's container images with buildah, and cache them by the content of their sources.
 
-No registry is contacted: a tree from debootstrap stands in for the Debian image that FROM names.
+No registry is contacted: a tree from debootstrap stands in for the image that FROM names.
 """
 
 from __future__ import annotations
@@ -9,10 +9,10 @@ import hashlib
 import re
 import shutil
 import subprocess
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from pathlib import Path
 
-from scripts.follow_containerfile import CODENAMES, base_image
+from scripts.follow_containerfile import CODENAMES, add_python, base_image
 from tests import ROOT
 from tests.framework.releases import COMMITS, PREVIOUS
 
@@ -27,16 +27,16 @@ _SOURCES = (
 )
 """The files that determine what the image does."""
 _COMPILATION = (
-    r"gcc git libc6-dev make python3-dev "
+    r"gcc git libc6-dev make(?: python3-dev)?"
     r"|make compile-release \\\s+&& "
     r"|RESPLOCK_MACHINE_CODE=.*\\\s+"
 )
 """The parts of the Containerfile that only the compiled build needs."""
 
 
-def current_base(build_args: Sequence[str]) -> str:
+def current_base() -> str:
     """Return the base image that the working tree's Containerfile names."""
-    return base_image((ROOT / _CONTAINERFILE).read_text(), build_args)
+    return base_image((ROOT / _CONTAINERFILE).read_text())
 
 
 class Builder:
@@ -56,13 +56,16 @@ class Builder:
             for each in ("etc/apt/apt.conf.d", "usr/local/share/ca-certificates"):
                 if Path("/", each).is_dir():
                     shutil.copytree(Path("/", each), tree / each, dirs_exist_ok=True)
+            add_python(image, tree)
             for package in tree.glob("var/cache/apt/archives/*.deb"):
                 package.unlink()
             path = "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
             steps = f'FROM scratch\nADD . /\nENV {path}\nCMD ["sleep", "infinity"]\n'
             self._build(name, tree, steps)
 
-        return self._cached(codename, "minbase", "localhost/pause:1", build)
+        return self._cached(
+            codename, image.rpartition("/")[2].replace(":", "-"), "localhost/pause:1", build
+        )
 
     def previous(self) -> Path:
         """Return the image of the previous release, built from its own Containerfile, but not compiled."""
@@ -72,18 +75,18 @@ class Builder:
             context = self._directory / "previous"
             _run("git", "clone", "--quiet", "--no-checkout", ROOT, context)
             _run("git", "-C", context, "checkout", "--quiet", commit)
-            self._build_containerfile(name, context, (), compiled=False)
+            self._build_containerfile(name, context, compiled=False)
 
         return self._cached("previous", commit, f"{REPOSITORY}:{PREVIOUS}", build)
 
-    def current(self, build_args: Sequence[str], *, compiled: bool) -> Path:
-        """Return the image of the working tree. build_args: NAME=VALUE for the Containerfile's ARGs."""
+    def current(self, *, compiled: bool) -> Path:
+        """Return the image of the working tree."""
 
         def build(name: str) -> None:
-            self._build_containerfile(name, self._copy(), build_args, compiled=compiled)
+            self._build_containerfile(name, self._copy(), compiled=compiled)
 
         kind = "current" if compiled else "pure"
-        return self._cached(kind, _digest(build_args), f"{REPOSITORY}:{CURRENT_TAG}", build)
+        return self._cached(kind, _digest(), f"{REPOSITORY}:{CURRENT_TAG}", build)
 
     def _cached(self, kind: str, key: str, name: str, build: Callable[[str], None]) -> Path:
         """Return the archive of an image. Only the newest archive of each kind is kept."""
@@ -107,21 +110,19 @@ class Builder:
             shutil.copy(ROOT / name, context / name, follow_symlinks=False)
         return context
 
-    def _build_containerfile(
-        self, name: str, context: Path, build_args: Sequence[str], *, compiled: bool
-    ) -> None:
+    def _build_containerfile(self, name: str, context: Path, *, compiled: bool) -> None:
         steps = (context / _CONTAINERFILE).read_text()
         if not compiled:
             steps, count = re.subn(_COMPILATION, "", steps)
             assert count == 3, f"the Containerfile of {name} compiles in other steps"
-        image = base_image(steps, build_args)
+        image = base_image(steps)
         self._buildah("tag", self._load(self.base(image)), image)
-        self._build(name, context, steps, *(f"--build-arg={each}" for each in build_args))
+        self._build(name, context, steps)
 
-    def _build(self, name: str, context: Path, steps: str, *options: str) -> None:
+    def _build(self, name: str, context: Path, steps: str) -> None:
         file = self._directory / "Containerfile"
         file.write_text(steps)
-        flags = ("--pull-never", "--isolation=chroot", "--format=docker", *options)
+        flags = ("--pull-never", "--isolation=chroot", "--format=docker")
         self._buildah("build", *flags, f"--file={file}", f"--tag={name}", context)
 
     def _load(self, archive: Path) -> str:
@@ -149,8 +150,8 @@ def _files(*paths: str) -> list[str]:
     return sorted(name for name in names if (ROOT / name).is_file() or (ROOT / name).is_symlink())
 
 
-def _digest(build_args: Sequence[str]) -> str:
-    digest = hashlib.sha256(" ".join(build_args).encode())
+def _digest() -> str:
+    digest = hashlib.sha256()
     for name in _files(*_SOURCES):
         digest.update(name.encode() + hashlib.sha256((ROOT / name).read_bytes()).digest())
     return digest.hexdigest()[:16]

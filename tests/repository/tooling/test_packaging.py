@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import re
 import subprocess
 import sys
@@ -100,35 +101,59 @@ def test_sbom_lists_embedded_libraries_with_versions() -> None:
     assert sbom["metadata"]["component"]["name"] == "resplock"
 
 
-def test_default_image_stays_on_debian_12() -> None:
-    """Debian 13's Python rejects certificates that work in the images of earlier releases."""
-    assert CODENAMES[base_image(CONTAINERFILE.read_text())] == "bookworm"
+def test_notices_and_sbom_list_only_bundled_conda_packages(tmp_path: Path) -> None:
+    conda, bundle, system = (tmp_path / name for name in ("conda", "bundle", "system"))
+    for directory in (conda / "conda-meta", conda / "info/licenses", bundle, system):
+        directory.mkdir(parents=True)
+    files = {
+        "openssl": "libssl.so",
+        "readline": "libreadline.so",
+        "ca-certificates": "ssl/cert.pem",
+    }
+    for name, file in files.items():
+        record = {"name": name, "version": "1.2", "build": "0", "subdir": "linux-64"}
+        record |= {"license": "MIT", "files": [file], "extracted_package_dir": str(conda)}
+        (conda / "conda-meta" / f"{name}.json").write_text(json.dumps(record))
+    (bundle / "libssl.so").touch()
+    (bundle / "ssl").symlink_to(system)
+    (system / "cert.pem").touch()
+
+    (record,) = third_party.conda_packages(conda, bundle)
+    with pytest.raises(SystemExit, match="no license file for openssl"):
+        third_party.conda_notice(record)
+    (conda / "info/licenses/LICENSE").write_text("the terms")
+    assert "the terms" in third_party.conda_notice(record)
+
+    subject = {"name": "resplock", "bom-ref": "resplock"}
+    sbom = {"metadata": {}, "components": [subject], "dependencies": [{"ref": "resplock"}]}
+    third_party.complete_sbom(sbom, [record])
+    assert sbom["components"][-1]["cpe"].startswith("cpe:2.3:a:openssl:openssl:1.2:")
+    assert "conda-forge/openssl" in sbom["dependencies"][0]["dependsOn"]
 
 
-def test_base_image_follows_from_and_build_argument() -> None:
-    assert CODENAMES[base_image(CONTAINERFILE.read_text(), ["DEBIAN_VERSION=13"])] == "trixie"
-    assert CODENAMES[base_image("FROM docker.io/library/debian:13-slim AS build\n")] == "trixie"
+def test_image_has_python_of_server() -> None:
+    version = (ROOT / ".python-version").read_text().strip()
+    assert f"/python:{version}-" in base_image(CONTAINERFILE.read_text())
 
 
 @pytest.mark.parametrize(
-    ("text", "build_args", "problem"),
+    ("text", "problem"),
     [
-        ("FROM alpine:3\n", [], "FROM names alpine:3"),
-        ("".join(f"FROM {image}\n" for image in CODENAMES), [], "all stages"),
-        (CONTAINERFILE.read_text(), ["DEBIAN=13"], "no such ARG"),
+        ("FROM alpine:3\n", "FROM names alpine:3"),
+        ("".join(f"FROM {image}\n" for image in CODENAMES), "all stages"),
     ],
-    ids=["unknown image", "two images", "unknown argument"],
+    ids=["unknown image", "two images"],
 )
-def test_unusable_base_image_is_rejected(text: str, build_args: list[str], problem: str) -> None:
+def test_unusable_base_image_is_rejected(text: str, problem: str) -> None:
     with pytest.raises(SystemExit, match=problem):
-        base_image(text, build_args)
+        base_image(text)
 
 
 def test_containerfile_steps_reject_root_of_other_release(tmp_path: Path) -> None:
     (tmp_path / "etc").mkdir()
-    (tmp_path / "etc" / "os-release").write_text("VERSION_CODENAME=trixie\n")
+    (tmp_path / "etc" / "os-release").write_text("VERSION_CODENAME=bookworm\n")
     script = ROOT / "scripts" / "follow_containerfile.py"
     command = [sys.executable, script, CONTAINERFILE, tmp_path, tmp_path, tmp_path]
     done = subprocess.run(command, capture_output=True, text=True)
     assert done.returncode == 1
-    assert "is not Debian bookworm" in done.stderr
+    assert "is not Debian trixie" in done.stderr
