@@ -23,10 +23,6 @@ BUILD = "compiled" if compiled.is_current() else "pure Python"
 """The build that the nodes run."""
 _LOGS = pytest.StashKey[Callable[[], dict[str, str]]]()
 _LOG_CHARACTERS_MAX = 8_000
-_IGNORE_RESET_TLS_SOCKET = "ignore:unclosed <ssl.SSLSocket (?!.*raddr):ResourceWarning"
-"""Debian 12's Python leaks the socket if a stopping node resets a connection just before `wrap_socket`
-(https://github.com/python/cpython/issues/113280). A leaked socket that still has a peer fails the drill.
-"""
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
@@ -34,7 +30,6 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     for item in items:
         if Path(__file__).parent in item.path.parents:
             item.add_marker(pytest.mark.e2e)
-            item.add_marker(pytest.mark.filterwarnings(_IGNORE_RESET_TLS_SOCKET))
             if item.get_closest_marker("timeout") is None:
                 item.add_marker(pytest.mark.timeout(TIMEOUT_S))
 
