@@ -42,11 +42,11 @@ class Latency(Enum):
     """What short commands can expect."""
 
     LIMITED = "Under 2 s"
+    OVERLOADED = "Under 4 s"
     UNLIMITED = "Can wait or fail"
 
 
-LATENCY_S_MAX = 2.0
-"""The limit of `Latency.LIMITED`."""
+LATENCY_S_MAX = {Latency.LIMITED: 2.0, Latency.OVERLOADED: 4.0}
 LAG_S_MIN = 2.0
 """The apply lag from which `Affected.ON_LAGGING_NODE` applies."""
 _HEADER = ["Event", *(kind.value for kind in Kind), "Election", "Short commands"]

@@ -65,7 +65,7 @@ def test_cells_belong_to_their_columns() -> None:
     row = ROWS["Deep pipelines"]
     never = dict.fromkeys(Kind, Affected.NEVER)
     assert row.affected == {**never, Kind.WATCHER: Affected.ON_LAGGING_NODE}
-    assert (row.election, row.latency) == (Election.POSSIBLE, Latency.LIMITED)
+    assert (row.election, row.latency) == (Election.POSSIBLE, Latency.OVERLOADED)
 
 
 @pytest.mark.parametrize(
@@ -151,3 +151,10 @@ def test_slow_or_failed_command_fails_only_rows_with_limit() -> None:
     expected = ["a short write on n1 took 2.0 s", "a short read on n2 failed: CLUSTERDOWN"]
     assert problems(ROWS["Slow reads"], record) == expected
     assert problems(ROWS["Syncs of 1 s"], record) == []
+
+
+@pytest.mark.parametrize(("latency_s", "count"), [(3.9, 0), (4.0, 1)])
+def test_overloaded_nodes_have_their_own_latency_limit(latency_s: float, count: int) -> None:
+    record = clean_record()
+    record.latency_s["n1", "write"] = latency_s
+    assert len(problems(ROWS["Deep pipelines"], record)) == count

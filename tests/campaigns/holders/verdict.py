@@ -118,8 +118,8 @@ def _probe_problems(row: Row, record: Record) -> Iterator[str]:
         name = f"a short {key[1]} on {key[0]}"
         if key not in record.latency_s:
             yield f"{name} never succeeded"
-        elif row.latency is Latency.LIMITED:
+        elif row.latency is not Latency.UNLIMITED:
             if key in record.probe_errors:
                 yield f"{name} failed: {record.probe_errors[key]}"
-            if record.latency_s[key] >= table.LATENCY_S_MAX:
+            if record.latency_s[key] >= table.LATENCY_S_MAX[row.latency]:
                 yield f"{name} took {record.latency_s[key]:.1f} s"
