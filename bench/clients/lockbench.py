@@ -5,7 +5,6 @@ from __future__ import annotations
 import itertools
 import json
 import os
-import shlex
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
@@ -15,7 +14,7 @@ from redis.lock import Lock
 from bench.output.report import Point
 from bench.systems.peer import ExternalServer
 from bench.systems.security import KEY_PREFIX, Security
-from bench.systems.servers import ROOT, BenchError, Server, find_program, output_of
+from bench.systems.servers import ROOT, BenchError, Server, c_compiler, output_of
 from resplock.state.redis import native_hashes
 
 SHARED_NAMES = 8
@@ -36,11 +35,9 @@ def build_generator(source: Path, binary: Path, *flags: str) -> None:
     changed = max(each.stat().st_mtime for each in (source, Path(__file__).with_name("resp.h")))
     if binary.exists() and binary.stat().st_mtime >= changed:
         return
-    name, *words = shlex.split(os.environ.get("CC") or "gcc")  # such as `ccache gcc`
-    compiler = find_program(name, "run `make bench`, or scripts/fetch-gcc")
     binary.parent.mkdir(exist_ok=True)
     unfinished = binary.with_suffix(f".{os.getpid()}")  # parallel tests may already run the binary
-    output_of([compiler, *words, "-std=c23", "-O2", "-o", str(unfinished), str(source), *flags])
+    output_of([*c_compiler(), "-o", str(unfinished), str(source), *flags])
     unfinished.replace(binary)
 
 

@@ -9,6 +9,7 @@ import os
 import platform
 import random
 import resource
+import shlex
 import shutil
 import signal
 import socket
@@ -46,6 +47,12 @@ def find_program(name: str, hint: str) -> str:
     if found is None:
         raise BenchError(f"{name} is missing: {hint}")
     return found
+
+
+def c_compiler() -> list[str]:
+    """Return the command that compiles our C programs. CC may have several words, as in `ccache gcc`."""
+    name, *words = shlex.split(os.environ.get("CC") or "gcc")
+    return [find_program(name, "run `make bench`, or scripts/fetch-gcc"), *words, "-std=c23", "-O2"]
 
 
 def data_parent() -> Path:

@@ -9,7 +9,7 @@ from functools import cache
 from pathlib import Path
 from typing import NamedTuple
 
-from bench.systems.servers import ROOT, cpu_s_of, find_program, output_of
+from bench.systems.servers import ROOT, c_compiler, cpu_s_of, output_of
 
 _DELAY_S, _UNTIL_S, _SYNCS, _DELAYED_S, _PID = _FIELDS = range(5)
 """The fields of `struct control` in slowsync.c."""
@@ -20,11 +20,10 @@ def slowsync() -> Path:
     """Compile slowsync.c, and return the program. Raises BenchError."""
     program = ROOT / "build" / "slowsync"
     program.parent.mkdir(exist_ok=True)
-    compiler = find_program(os.environ.get("CC", "gcc"), "run `make bench`, or scripts/fetch-gcc")
     # Another process may be running the program, so replace it instead of overwriting it.
     built = program.with_suffix(f".{os.getpid()}")
     source = Path(__file__).with_name("slowsync.c")
-    output_of([compiler, "-std=c23", "-O2", "-o", str(built), str(source)])
+    output_of([*c_compiler(), "-o", str(built), str(source)])
     return built.replace(program)
 
 

@@ -133,6 +133,11 @@ def test_system_packages_are_not_installed_unasked(tmp_path: Path) -> None:
     assert done.stderr.endswith("apt-get install strace spin\n")
 
 
+def test_compiler_may_have_several_words() -> None:
+    environment = {"PATH": os.defpath, "CC": "env true"}
+    subprocess.run([ROOT / "scripts" / "fetch-gcc"], env=environment, check=True)
+
+
 def test_nightly_test_is_run_by_gate_and_target_named_after_its_folder() -> None:
     nightly = sorted(group for group in all_groups() if group[1] == "nightly")
     assert nightly
