@@ -15,15 +15,25 @@ from typing import Any, cast
 from redis.exceptions import LockError
 
 from resplock.client.decorator import client_sources
-from resplock.client.decorator.deferred import ResultCheck, has_ended, layers, when_done
+from resplock.client.decorator.deferred import (
+    RELEASE_WAIT_S,
+    ResultCheck,
+    has_ended,
+    layers,
+    release_finished,
+    when_done,
+)
 from resplock.client.decorator.keys import compile_key
 from resplock.client.decorator.references import is_a
 from resplock.client.lock_base import LockBase
 from resplock.client.locks import AsyncLock, AsyncLockBase, Lock, SyncLock
+from resplock.client.process import PerProcess
 from resplock.client.protocol.options import Duration, LockOptions, parse_options
 from resplock.client.runtime.async_driver import current_driver
 
 _current: ContextVar[_Call] = ContextVar("resplock.current_lock")
+_release_tasks: PerProcess[dict[asyncio.Task[None], tuple[object, Any]]] = PerProcess(dict)
+"""The tasks that run `_release_after`, each with its key and its work."""
 
 
 def locked[Function: Callable[..., Any]](
@@ -92,21 +102,25 @@ def locked[Function: Callable[..., Any]](
         def sync_wrapper(*args: Any, **kwargs: Any) -> Any:
             name = key_for(*args, **kwargs)
             manager = new_lock(client_sources.resolve(redis), name)
+            release_finished(name)
             with ExitStack() as scope, running(scope.enter_context(manager)) as call:
                 result = function(*args, **kwargs)
                 if results.is_running(result) and call.detach(scope):
-                    when_done(result, lambda: call.end(manager).__exit__(None, None, None))
+                    when_done(name, result, lambda: call.end(manager).__exit__(None, None, None))
                 return result
 
         async def async_wrapper(*args: Any, **kwargs: Any) -> Any:
             name = key_for(*args, **kwargs)
             manager = new_lock(await client_sources.resolve_async(redis), name)
-
+            await _await_releases(name)
             async with AsyncExitStack() as scope:
                 with running(await scope.enter_async_context(manager)) as call:
                     result = await function(*args, **kwargs)
                     if results.is_running(result) and call.detach(scope):
-                        current_driver().start_task(_release_after(result, call, manager))
+                        release = _release_after(name, result, call, manager)
+                        task, tasks = current_driver().start_task(release), _release_tasks.get()
+                        tasks[task] = name, result
+                        task.add_done_callback(tasks.pop)
                     return result
 
         return cast("Function", wraps(function)(async_wrapper if is_async else sync_wrapper))
@@ -186,7 +200,14 @@ def _running(lock: Any, *, may_be_shared: bool) -> Iterator[_Call]:
         _current.reset(token)
 
 
-async def _release_after(work: Any, call: _Call, manager: Any) -> None:
+async def _await_releases(key: object) -> None:
+    """Like `release_finished`, for the async calls of this event loop."""
+    for task, (name, work) in _release_tasks.get().copy().items():
+        if name == key and task.get_loop() is asyncio.get_running_loop() and has_ended(work):
+            await asyncio.wait([task], timeout=RELEASE_WAIT_S)
+
+
+async def _release_after(key: object, work: Any, call: _Call, manager: Any) -> None:
     """Release the lock of a detached async call when its work ends."""
     loop, is_done = asyncio.get_running_loop(), asyncio.Event()
 
@@ -195,7 +216,7 @@ async def _release_after(work: Any, call: _Call, manager: Any) -> None:
             loop.call_soon_threadsafe(is_done.set)
 
     try:
-        when_done(work, wake)
+        when_done(key, work, wake)
         await is_done.wait()
     except asyncio.CancelledError:
         # `asyncio.run` cancels this task, and waits for it, as soon as the program has seen the work end.

@@ -32,6 +32,8 @@ from types import (
 from typing import Any
 
 from resplock.client.decorator.references import is_a, reachable
+from resplock.client.process import PerProcess
+from resplock.client.protocol.logs import logger
 
 _RESUMABLE_FLAGS = inspect.CO_GENERATOR | inspect.CO_COROUTINE | inspect.CO_ASYNC_GENERATOR
 _PREFIXES = {GeneratorType: "gi", CoroutineType: "cr", AsyncGeneratorType: "ag"}
@@ -43,10 +45,8 @@ _OBJECTS_MAX = 200
 _WIDTH_MAX = 50
 _LAYERS_MAX = 100
 _PROCESS_POLL_S = 0.02
-_EXIT_WAIT_S = 1.0
-
-_joiners: dict[threading.Thread, Any] = {}
-"""The threads of `when_done`, each with the work that it waits for."""
+RELEASE_WAIT_S = 1.0
+"""How long to wait for a release in another thread or task."""
 
 _GENERATOR_ADVICE = "use a with block inside the generator, or return a list"
 _COROUTINE_ADVICE = "apply locked directly to the async def, and await the result inside it"
@@ -120,27 +120,49 @@ class ResultCheck:
         return all(name.startswith("_") for name in dir(type(result)))
 
 
-def when_done(work: Any, callback: Callable[[], object]) -> None:
-    """Call `callback` when a future is done, or a thread or a process has ended, on any thread."""
-    is_thread = is_a(work, threading.Thread)
+class _Release:
+    """The release of a lock that is held for running work. Any thread that sees the work end may run it."""
+
+    def __init__(self, key: object, work: Any, callback: Callable[[], object]) -> None:
+        self.key, self.work = key, work
+        self.is_done = threading.Event()
+        self._unclaimed = [callback]
+        self._pending = _pending.get()
+        self._pending[self] = None
+
+    def run(self) -> None:
+        try:
+            callback = self._unclaimed.pop()
+        except IndexError:  # another thread was first
+            return
+        try:
+            callback()
+        except Exception:  # noqa: BLE001 - the call that took the lock has returned
+            logger.exception("failed to release lock %r after its work had ended", self.key)
+        finally:
+            del self._pending[self]
+            self.is_done.set()
+
+
+_pending: PerProcess[dict[_Release, None]] = PerProcess(dict)
+
+
+def when_done(key: object, work: Any, callback: Callable[[], object]) -> None:
+    """Call `callback` once a future is done, or a thread or a process has ended, on any thread."""
+    release, is_thread = _Release(key, work, callback), is_a(work, threading.Thread)
 
     def join() -> None:
-        try:
-            if is_thread:
-                work.join()
-            while _is_alive(work):
-                time.sleep(_PROCESS_POLL_S)
-            callback()
-        finally:
-            del _joiners[joiner]
+        if is_thread:
+            work.join()
+        while _is_alive(work):
+            time.sleep(_PROCESS_POLL_S)
+        release.run()
 
     if is_a(work, concurrent.futures.Future):
-        work.add_done_callback(lambda _: callback())
+        work.add_done_callback(lambda _: release.run())
     else:  # a child may be waiting for this process to exit, so it must not delay that
         is_daemon = not is_thread or work.daemon
-        joiner = threading.Thread(target=join, name="resplock-join", daemon=is_daemon)
-        _joiners[joiner] = work
-        joiner.start()
+        threading.Thread(target=join, name="resplock-join", daemon=is_daemon).start()
 
 
 def has_ended(work: Any) -> bool:
@@ -148,13 +170,21 @@ def has_ended(work: Any) -> bool:
     return bool(work.done()) if is_a(work, concurrent.futures.Future) else not _is_alive(work)
 
 
+def release_finished(key: object) -> None:
+    """Release the lock for work that has ended. The application can see that end before `when_done` does."""
+    for release in _pending.get().copy():
+        if release.key == key and has_ended(release.work):
+            release.run()
+            release.is_done.wait(RELEASE_WAIT_S)
+
+
 @atexit.register
-def _finish_callbacks() -> None:
+def _finish_releases() -> None:
     """A program that waits for the work and then exits would otherwise leave its lock until it expires."""
-    deadline = time.monotonic() + _EXIT_WAIT_S
-    for joiner, work in _joiners.copy().items():
-        if joiner.is_alive() and has_ended(work):
-            joiner.join(max(deadline - time.monotonic(), 0.0))
+    deadline = time.monotonic() + RELEASE_WAIT_S
+    for release in _pending.get().copy():
+        if has_ended(release.work):
+            release.is_done.wait(max(deadline - time.monotonic(), 0.0))
 
 
 def _is_alive(value: Any) -> bool:

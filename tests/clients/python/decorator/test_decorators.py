@@ -418,6 +418,49 @@ class TestResults:
         assert (done.returncode, done.stderr) == (0, "")
         assert token(name) is None
 
+    @pytest.mark.parametrize("kind", ["job", "thread", "process"])
+    async def test_try_lock_succeeds_once_returned_work_has_ended(
+        self, program: Program, r: Any, name: str, kind: str
+    ) -> None:
+        def start(gate: threading.Event) -> Any:
+            if kind == "process":
+                return subprocess.Popen(["cat"], stdin=subprocess.PIPE)
+            if kind == "job":
+                return pool.submit(gate.wait, 30)
+            thread = threading.Thread(target=gate.wait, args=(30,))
+            thread.start()
+            return thread
+
+        decorate = resplock.locked(r, name, blocking=False)
+        decorated = decorate(as_async(start) if program.is_async else start)
+        end = {"job": "result", "thread": "join", "process": "communicate"}[kind]
+        with ThreadPoolExecutor(1) as pool:
+            for _ in range(20):
+                work = await maybe_await(decorated(gate := threading.Event()))
+                gate.set()
+                getattr(work, end)()
+
+    def test_earlier_callback_of_returned_future_can_take_lock(
+        self, client: Any, name: str
+    ) -> None:
+        decorated = resplock.locked(client, name, blocking_timeout=5)(lambda result: result)
+        work, seen = Future(), []
+        work.add_done_callback(lambda _: seen.append(decorated("next")))
+        decorated(work).set_result(None)
+        assert seen == ["next"]
+
+    def test_next_call_does_not_raise_loss_of_returned_work(
+        self, client: Any, name: str, caplog: pytest.LogCaptureFixture
+    ) -> None:
+        decorated = resplock.locked(client, name, blocking=False)(lambda result: result)
+        work, seen = Future(), []
+        work.add_done_callback(lambda _: seen.append(decorated("next")))
+        decorated(work)
+        client.execute_command("LOCK.BREAK", name)
+        work.set_result(None)
+        assert seen == ["next"]
+        assert "no longer owned" in caplog.text
+
     @pytest.mark.parametrize("mocked", ["threading.Thread", "subprocess.Popen"])
     def test_mocked_class_is_not_running_work(self, client: Any, name: str, mocked: str) -> None:
         def start() -> Any:
