@@ -96,7 +96,8 @@ export class Client implements AsyncDisposable {
     if (isRunning(result) && lock.isHeld) {
       // Waiting here would deadlock a caller that the result depends on.
       this.#unscoped.add(lock);
-      result.once("exit", () => lock.release().catch(() => {}));
+      // Before the application's listeners, which may acquire the lock again.
+      result.prependOnceListener("exit", () => lock.release().catch(() => {}));
     } else {
       await lock.release();
     }

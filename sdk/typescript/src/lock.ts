@@ -147,8 +147,10 @@ export class HeldLock implements Lock {
       this.#stopRenewing();
       // Work that is still running must stop before another owner can get the lock. The abort comes
       // after the assignment, because a listener may call this method again.
-      this.#release = Promise.resolve().then(() => this.#sendRelease());
+      const { promise, resolve } = Promise.withResolvers<void>();
+      this.#release = promise;
       this.#controller?.abort();
+      resolve(this.#sendRelease()); // now, so that the caller's next acquire cannot overtake it
     }
     return this.#release;
   }

@@ -184,6 +184,17 @@ test("lock is held until a returned child process exits", async (t) => {
   assert.equal(node.commands("LOCK.RELEASE").length, 3);
 });
 
+test("release of an exited child process precedes an acquire in its exit listener", async (t) => {
+  const { node, client } = await setUp(t);
+  const next = Promise.withResolvers<void>();
+  const restart = () => next.resolve(client.withLock("a", { waitMs: 0 }, () => {}));
+  const child = await client.withLock("a", () => spawn("sleep", ["60"]).on("exit", restart));
+  child.kill();
+  await next.promise;
+  const names = node.commands("LOCK.").map(([name]) => name);
+  assert.deepEqual(names, ["LOCK.ACQUIRE", "LOCK.RELEASE", "LOCK.ACQUIRE", "LOCK.RELEASE"]);
+});
+
 test("grant that arrives with the abort is canceled, and starts no work", async (t) => {
   const { node, client } = await setUp(t);
   const controller = new AbortController();
