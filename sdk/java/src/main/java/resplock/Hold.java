@@ -8,7 +8,6 @@ import java.io.IOException;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.TimeoutException;
-import java.util.concurrent.atomic.AtomicBoolean;
 
 /**
  * One owner's claim on a lock: its local deadline, renewals and release.
@@ -55,10 +54,10 @@ final class Hold {
 
   private final Engine engine;
   private final long maxHold;
-  private final AtomicBoolean isReleasing = new AtomicBoolean();
   private final EventLoop.Timer timer = new EventLoop.Timer();
   private final EventLoop.Timer maxHoldTimer = new EventLoop.Timer();
   private Call renewal;
+  private boolean isReleasing;
 
   /** Whether another renewal must follow the one in flight immediately. */
   private boolean needsRecheck;
@@ -117,11 +116,11 @@ final class Hold {
     if (isHeld()) {
       ended.complete(null); // from here on, a rejected renewal is not a loss
     }
-    if (isReleasing.compareAndSet(false, true)) {
-      EventLoop.execute(this::sendRelease);
-    } else if (released.isDone()) {
+    if (released.isDone()) {
       return released.thenApply(Release::afterward);
     }
+    // Every caller submits this, so that its next acquire cannot overtake another thread's release.
+    EventLoop.execute(this::sendRelease);
     return released;
   }
 
@@ -229,6 +228,10 @@ final class Hold {
   }
 
   private void sendRelease() {
+    if (isReleasing) {
+      return;
+    }
+    isReleasing = true;
     stop();
     engine.trackRelease(1);
     Exception loss = ended.join();
