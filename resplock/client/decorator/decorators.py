@@ -18,6 +18,7 @@ from resplock.client.decorator import client_sources
 from resplock.client.decorator.deferred import (
     RELEASE_WAIT_S,
     ResultCheck,
+    WorkByKey,
     has_ended,
     layers,
     release_finished,
@@ -27,13 +28,12 @@ from resplock.client.decorator.keys import compile_key
 from resplock.client.decorator.references import is_a
 from resplock.client.lock_base import LockBase
 from resplock.client.locks import AsyncLock, AsyncLockBase, Lock, SyncLock
-from resplock.client.process import PerProcess
 from resplock.client.protocol.options import Duration, LockOptions, parse_options
 from resplock.client.runtime.async_driver import current_driver
 
 _current: ContextVar[_Call] = ContextVar("resplock.current_lock")
-_release_tasks: PerProcess[dict[asyncio.Task[None], tuple[object, Any]]] = PerProcess(dict)
-"""The tasks that run `_release_after`, each with its key and its work."""
+_release_tasks: WorkByKey[asyncio.Task[None]] = WorkByKey()
+"""The tasks that run `_release_after`."""
 
 
 def locked[Function: Callable[..., Any]](
@@ -118,9 +118,8 @@ def locked[Function: Callable[..., Any]](
                     result = await function(*args, **kwargs)
                     if results.is_running(result) and call.detach(scope):
                         release = _release_after(name, result, call, manager)
-                        task, tasks = current_driver().start_task(release), _release_tasks.get()
-                        tasks[task] = name, result
-                        task.add_done_callback(tasks.pop)
+                        task = current_driver().start_task(release)
+                        task.add_done_callback(_release_tasks.add(name, task, result))
                     return result
 
         return cast("Function", wraps(function)(async_wrapper if is_async else sync_wrapper))
@@ -202,8 +201,8 @@ def _running(lock: Any, *, may_be_shared: bool) -> Iterator[_Call]:
 
 async def _await_releases(key: object) -> None:
     """Like `release_finished`, for the async calls of this event loop."""
-    for task, (name, work) in _release_tasks.get().copy().items():
-        if name == key and task.get_loop() is asyncio.get_running_loop() and has_ended(work):
+    for task in _release_tasks.ended(key):
+        if task.get_loop() is asyncio.get_running_loop():
             await asyncio.wait([task], timeout=RELEASE_WAIT_S)
 
 

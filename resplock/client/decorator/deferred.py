@@ -19,6 +19,7 @@ import contextlib
 import inspect
 import threading
 import time
+from collections import UserDict
 from collections.abc import AsyncGenerator, Callable, Coroutine, Generator, Iterator
 from functools import partial
 from types import (
@@ -30,6 +31,7 @@ from types import (
     MethodType,
 )
 from typing import Any
+from weakref import WeakValueDictionary
 
 from resplock.client.decorator.references import is_a, reachable
 from resplock.client.process import PerProcess
@@ -120,15 +122,35 @@ class ResultCheck:
         return all(name.startswith("_") for name in dir(type(result)))
 
 
+class WorkByKey[Releaser]:
+    """The work for which this process holds locks, so that a call inspects only that of its own key."""
+
+    def __init__(self) -> None:
+        self._groups: PerProcess[WeakValueDictionary[str, UserDict[Releaser, Any]]]
+        self._groups = PerProcess(WeakValueDictionary)
+
+    def add(self, key: object, releaser: Releaser, work: Any) -> Callable[[Releaser], object]:
+        """Register work, and return the function that removes it. The caller must keep that function."""
+        group = self._groups.get().setdefault(repr(key), UserDict())  # a key may be unhashable
+        group[releaser] = work
+        return group.pop
+
+    def ended(self, key: object = None) -> list[Releaser]:
+        """Return the releasers of the work that has ended, for one key or for all."""
+        by_key = self._groups.get()
+        groups = list(by_key.values()) if key is None else [by_key.get(repr(key))]
+        pending = [item for group in groups if group for item in group.data.copy().items()]
+        return [releaser for releaser, work in pending if has_ended(work)]
+
+
 class _Release:
     """The release of a lock that is held for running work. Any thread that sees the work end may run it."""
 
     def __init__(self, key: object, work: Any, callback: Callable[[], object]) -> None:
-        self.key, self.work = key, work
+        self._key = key
         self.is_done = threading.Event()
         self._unclaimed = [callback]
-        self._pending = _pending.get()
-        self._pending[self] = None
+        self._remove = _pending.add(key, self, work)
 
     def run(self) -> None:
         try:
@@ -138,13 +160,13 @@ class _Release:
         try:
             callback()
         except Exception:  # noqa: BLE001 - the call that took the lock has returned
-            logger.exception("failed to release lock %r after its work had ended", self.key)
+            logger.exception("failed to release lock %r after its work had ended", self._key)
         finally:
-            del self._pending[self]
+            self._remove(self)
             self.is_done.set()
 
 
-_pending: PerProcess[dict[_Release, None]] = PerProcess(dict)
+_pending: WorkByKey[_Release] = WorkByKey()
 
 
 def when_done(key: object, work: Any, callback: Callable[[], object]) -> None:
@@ -172,19 +194,17 @@ def has_ended(work: Any) -> bool:
 
 def release_finished(key: object) -> None:
     """Release the lock for work that has ended. The application can see that end before `when_done` does."""
-    for release in _pending.get().copy():
-        if release.key == key and has_ended(release.work):
-            release.run()
-            release.is_done.wait(RELEASE_WAIT_S)
+    for release in _pending.ended(key):
+        release.run()
+        release.is_done.wait(RELEASE_WAIT_S)
 
 
 @atexit.register
 def _finish_releases() -> None:
     """A program that waits for the work and then exits would otherwise leave its lock until it expires."""
     deadline = time.monotonic() + RELEASE_WAIT_S
-    for release in _pending.get().copy():
-        if has_ended(release.work):
-            release.is_done.wait(max(deadline - time.monotonic(), 0.0))
+    for release in _pending.ended():
+        release.is_done.wait(max(deadline - time.monotonic(), 0.0))
 
 
 def _is_alive(value: Any) -> bool:
