@@ -10,6 +10,7 @@ clients on the leader, and compare the throughput with and without the rule.
     Commits or syncs are slow           Propose on a timer instead      12% lower p99 latency (200 ms syncs)
     A batch has few clients             Replicate to a quorum first     35% (1 connection)
     The last sync was short             Sync on the event loop          17% (1 connection, local disk)
+    A lone command, on a network disk   The same                        5% (1 connection, 2 ms syncs)
     Syncs are slow                      Enlarge the write window        Holders of many locks keep them
 
 The rules that stretch Raft's timeouts and avoid a slow node move no commands; see `cluster.disk_latency`.
@@ -29,6 +30,10 @@ _POSTPONE_CLIENTS_MAX: Final = 32
 """With more clients than this, a fast sync is a small part of a turn's cost, so postponing does not help."""
 _COMMAND_US: Final = 16
 """The approximate CPU time of a command. Postponing also helps while the commands cost less than the sync."""
+_LONE_COMMAND_INDEXES: Final = 2
+"""The log indexes of a single command. A forwarded one has a second index for its origin."""
+_LONE_SYNC_FACTOR: Final = 5
+"""How much longer an inline sync may be for a lone command, during which the node has little else to do."""
 _SYNCS_PER_COMMIT: Final = 3
 """The syncs that a commit can wait for: a pending one on each of two nodes, and its own."""
 _SYNCS_PER_WRITE: Final = 4
@@ -163,8 +168,11 @@ class Pacing:
 
         Only the first sync of a slowdown then blocks, also on a volume that throttles only some syncs.
         """
-        disks = self._disks
-        if disks.latest_sync_us >= limits.INLINE_SYNC_US_MAX:
+        disks, log = self._disks, self._core.log
+        limit_us = limits.INLINE_SYNC_US_MAX
+        if log.written_index - log.stable_index <= _LONE_COMMAND_INDEXES:
+            limit_us *= _LONE_SYNC_FACTOR
+        if disks.latest_sync_us >= limit_us:
             return False
         slow_at_ms = disks.slow_sync_at_ms
         return slow_at_ms is None or now_ms - slow_at_ms >= limits.SYNC_WINDOW_MS

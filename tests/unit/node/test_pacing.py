@@ -20,13 +20,17 @@ def submit(server: Server, clients: int, commands: int = 1) -> None:
         server.node.submit(Caller(), [acquire("a")] * commands)
 
 
-def test_sync_is_inline_only_after_fast_one() -> None:
-    server = Server()
-    pacing = server.node.pacing
-    assert pacing.should_sync_inline(server.now_ms)
-    for duration_us in (limits.INLINE_SYNC_US_MAX, limits.INLINE_SYNC_US_MAX - 1):
+@pytest.mark.parametrize(("commands", "limit_us"), [(1, 5_000), (2, 5_000), (3, 1_000)])
+def test_sync_is_inline_only_after_fast_one(commands: int, limit_us: int) -> None:
+    server = Server().lead()
+    node = server.node
+    submit(server, 1, commands)
+    server.driver.propose(server.now_ms, server.unix_ms)
+    assert node.ready().sync
+    assert node.pacing.should_sync_inline(server.now_ms)
+    for duration_us in (limit_us, limit_us - 1):
         sync(server, duration_us)
-        assert pacing.should_sync_inline(server.now_ms) == (duration_us < limits.INLINE_SYNC_US_MAX)
+        assert node.pacing.should_sync_inline(server.now_ms) == (duration_us < limit_us)
 
 
 def test_disk_that_throttles_some_syncs_is_not_synced_inline() -> None:

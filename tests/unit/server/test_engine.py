@@ -475,7 +475,7 @@ def test_poll_records_apply_rate(bench: Bench) -> None:
 def start_background_sync(bench: Bench) -> Caller:
     """Make the disk too slow for the event loop, and return a client whose command is being synced."""
     bench.engine.start()
-    bench.log.sync_ns = limits.INLINE_SYNC_US_MAX * 1000
+    bench.log.sync_ns = 5_000_000
     caller = bench.caller()
     for each in (bench.caller(), caller):
         bench.engine.submit(each, [acquire("me")])
