@@ -528,7 +528,7 @@ class RaftCore(Replica):
         """Report that the last `Ready` was processed.
 
         applied: how many of its committed entries were applied; None means all. The next `Ready` repeats the
-        remaining entries and the reads that depend on them.
+        remaining entries. If none was applied, it also repeats the reads.
         """
         ready = self.outstanding_ready
         assert ready is not None, "no Ready is outstanding: call ready() first"
@@ -542,10 +542,9 @@ class RaftCore(Replica):
         # must do that here. A leader's backlog is already limited by `uncommitted_bytes_max`.
         if self.is_suspended or (self.role is not Role.LEADER and self.apply_lag):
             self.log.shrink()
-        # The runtime did not serve the reads that depend on the entries that it left unapplied.
-        if len(done) < len(ready.committed):
-            at = self.log.applied_index
-            self.reads.requeue([read for read in ready.reads if read.index > at])
+        # Even a read that does not depend on the first entry must not see it partially applied.
+        if ready.committed and not done:
+            self.reads.requeue(ready.reads)
 
     @property
     def appliable_index(self) -> Index:

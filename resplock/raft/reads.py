@@ -89,7 +89,7 @@ class ReadQueue:
         return tuple(taken)
 
     def requeue(self, reads: Sequence[ReadState]) -> None:
-        """Requeue reads from `take_confirmed` at the front, because their index was not applied after all."""
+        """Requeue reads from `take_confirmed` at the front, because they could not be served after all."""
         self._confirmed.extendleft(reversed(reads))
         self.pending += len(reads)
 

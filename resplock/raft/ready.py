@@ -8,7 +8,7 @@ Pure. The runtime must process the fields in this order (Raft paper, figure 2: p
     hard_state, entries  write, so that the `LogReader` shows them; they need not be durable yet
     sync                 if set, start to make this write and all earlier writes durable
     committed            apply to the state machine, after loading `installed` if it is set
-    reads                serve from the resulting state
+    reads                serve once the first of those entries, if any, is applied, but never within an entry
     then call RaftCore.advance()
 
 Syncs are asynchronous, like etcd's storage writes. When one has completed, before or after `advance`, the
@@ -34,7 +34,7 @@ class ReadState:
         self.read_id = read_id
         self.index = index
         """The read index: it covers every entry committed before the read was requested, and is applied once
-        this Ready's `committed` entries are.
+        the first of this Ready's `committed` entries is.
         """
 
 
