@@ -92,7 +92,7 @@ def test_earlier_volumes_wait_beside_new_cluster_with_another_password(
     n1.settings = {**SETTINGS, "RESPLOCK_CLUSTER": list_of([n1])}
     if new_password:
         n1.settings["RESPLOCK_REQUIREPASS"] = n1.password = new_password
-    assert n1.start().call_when_available("SET", "held", "me", "NX") == "OK"
+    token = n1.start().call_when_available("LOCK.ACQUIRE", "held", "me")[b"version"]
 
     spawn(n2, n3)
     eventually(lambda: site.health(n2).get("state") not in (None, "verifying"), "n2 has checked")
@@ -100,9 +100,14 @@ def test_earlier_volumes_wait_beside_new_cluster_with_another_password(
     site.wait_for(n3, "conflict", "another cluster")
     site.assert_stays(n3, "conflict")
 
+    advice = site.health(n2)["advice"]
+    assert "--ignore-cluster" in advice, "a plain restart would continue with lower fencing tokens"
+    for node in (n2, n3):
+        node.settings["RESPLOCK_IGNORE_CLUSTER"] = n1.status()["cluster_id"]
     n1.discard()
     restart(n2, n3)
     site.wait_until_serving(n2)
+    assert site.acquire(n2, "held") > token
 
 
 @pytest.mark.slow
