@@ -137,14 +137,14 @@ COMMANDS = (
         },
     )("""
         WAITAOF numlocal numreplicas timeout
-        Blocks until this node and the given number of other nodes have persisted this connection's earlier
-        writes.
+        Blocks until the given number of other nodes have persisted this connection's earlier writes.
 
         Nodes are counted as for WAIT. Redisson calls WAITAOF before it acquires a lock, and then waits after
         each acquisition for the number of nodes that INFO reports as `connected_slaves`.
-        * numlocal: Has no effect, because every acknowledged write is already on disk.
+        * numlocal: Has no effect: every acknowledged write is already on a quorum's disks, though maybe not
+          yet on this node's.
         * numreplicas: The number of other nodes to wait for.
-        -> array: Two integers: 1 for this node, and the number of other nodes that have the writes on disk.
+        -> array: Two integers: always 1, and the number of other nodes that have the writes on disk.
         Tips: request_policy:all_shards response_policy:agg_min
     """),
 )

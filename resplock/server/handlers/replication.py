@@ -29,7 +29,7 @@ def wait(context: ServerContext, connection: Connection, call: LocalCall) -> Any
 
 
 def waitaof(context: ServerContext, connection: Connection, call: LocalCall) -> Any:
-    """Handle WAITAOF: reply with 1 for this node, whose log is on disk, followed by WAIT's count."""
+    """Handle WAITAOF: reply with 1, because acknowledged writes are durable, followed by WAIT's count."""
     return _wait_for_replicas(context, connection, call, lambda count: [1, count])
 
 
