@@ -133,6 +133,7 @@ class Session(Thread):
         connection = redis.Connection(
             host=node.host,
             port=node.port,
+            password=node.password or None,
             protocol=self._protocol,
             socket_timeout=REPLY_TIMEOUT_S,
             socket_connect_timeout=REPLY_TIMEOUT_S,

@@ -10,12 +10,17 @@ import random
 import re
 import subprocess
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack, contextmanager
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, contextmanager, suppress
 from functools import cache
+from itertools import cycle
+from pathlib import Path
+from threading import Event
 
 import pytest
 
-from resplock import __version__, levels
+from bench.systems.slow_syncs import SlowDisk
+from resplock import __version__, levels, limits
 from tests.framework import pages
 from tests.framework.cluster import Cluster, ClusterNode
 from tests.framework.fixtures import MakeCluster
@@ -26,12 +31,14 @@ from tests.framework.process import environment
 from tests.framework.releases import LEVELS, PREVIOUS, check_out
 from tests.framework.terminal_session import SETTINGS, matches_documented
 from tests.framework.waiting import eventually, now_ms
-from tests.framework.wire import ErrorReply, by_field
+from tests.framework.wire import ConnectionClosed, ErrorReply, by_field
 
 pytestmark = pytest.mark.timeout(150)
 
 WARM_UP = 100
 LONGER_THAN_LEASE_MS = 4_000
+SLOW_SYNC_S = 0.03
+WRITE_INTERVAL_S = 0.1
 OUTAGE_CODES = {"INDOUBT", "CLUSTERDOWN"}
 NO_CAMPAIGNS = "--election-timeout-ms=30000"
 """Keeps a node from becoming the leader."""
@@ -138,9 +145,54 @@ class RollingRestart:
 
 @contextmanager
 def rolling_restart(cluster: Cluster, release: Release) -> Iterator[RollingRestart]:
-    with checked_load(cluster) as load, no_outage(cluster) as contender:
+    password = cluster["n1"].password or None
+    with checked_load(cluster) as load, no_outage(cluster, password) as contender:
         yield RollingRestart(cluster, release, load, contender)
         assert not load.codes.keys() & OUTAGE_CODES, load.codes
+
+
+class ValueWriter:
+    """Writes large values through each node in turn, each to its own key."""
+
+    def __init__(self, cluster: Cluster, size_bytes: int) -> None:
+        self.size_bytes = size_bytes
+        self.acknowledged: dict[str, int] = {}
+        """The size of each value that was acknowledged, by key."""
+        self.stopped = Event()
+        self._cluster = cluster
+
+    def run(self) -> None:
+        for number, node in enumerate(cycle(self._cluster)):
+            if self.stopped.wait(WRITE_INTERVAL_S):
+                return
+            key, size_bytes = f"value/{number}", self.size_bytes
+            with suppress(OSError, ConnectionClosed):  # the node is restarting
+                assert node.call("RPUSH", key, _value_of(key, size_bytes)) == 1
+                self.acknowledged[key] = size_bytes
+
+    def wait_for_writes(self, more: int) -> None:
+        enough = len(self.acknowledged) + more
+        eventually(lambda: len(self.acknowledged) >= enough, f"{more} large writes")
+
+
+def _value_of(key: str, size_bytes: int) -> bytes:
+    return random.Random(key).randbytes(size_bytes)
+
+
+@contextmanager
+def checked_values(cluster: Cluster, size_bytes: int) -> Iterator[ValueWriter]:
+    """Write large values during the block, and then check that none of the acknowledged ones is lost."""
+    writer = ValueWriter(cluster, size_bytes)
+    with ThreadPoolExecutor(1) as thread:
+        running = thread.submit(writer.run)
+        try:
+            yield writer
+        finally:
+            writer.stopped.set()
+            running.result()
+    with cluster.followers()[0].wire() as wire:
+        for key, size in writer.acknowledged.items():
+            assert wire.call("LRANGE", key, 0, -1) == [_value_of(key, size)], f"{key} is lost"
 
 
 # --- drills ---------------------------------------------------------------------------------------
@@ -185,6 +237,47 @@ def test_rolling_upgrade_can_be_rolled_back_until_level_rises(
     assert f"has feature level {levels.NEWEST}, but this release supports only" in node.log()
     node.settings = {}
     assert_consistent(cluster.start())
+
+
+@pytest.mark.slow
+def test_rolling_upgrade_with_password_slow_disks_and_large_values(
+    make_cluster: MakeCluster, release: Release, tmp_path: Path
+) -> None:
+    """Links change to TLS, and then reject plaintext, while syncs are pending in the background."""
+    disks = {id: SlowDisk(tmp_path / f"{id}.delay") for id in ("n1", "n2", "n3")}
+    through = {id: disk.prefix for id, disk in disks.items()}
+    cluster = make_cluster(3, "--requirepass=secret", through=through)
+    for node in cluster:
+        node.password = "secret"
+    wait_for_level(start_all(cluster, release, PREVIOUS), LEVELS[PREVIOUS])
+    cluster.move_leadership("n3")
+    for disk in disks.values():
+        disk.delay(SLOW_SYNC_S)
+    n1, n2, n3 = cluster
+    with (
+        rolling_restart(cluster, release) as rolling,
+        checked_values(cluster, limits.ARGUMENT_BYTES_MAX) as writer,
+    ):
+        term = n3.status()["term"]
+        rolling.install(n1, __version__)
+        rolling.install(n2, __version__)
+        assert n3.status()["term"] == term, "a needless election under the old leader"
+
+        cluster.move_leadership("n1")
+        term = n1.status()["term"]
+        writer.wait_for_writes(6)
+        assert_consistent(cluster)
+        rolling.install(n3, __version__)
+        assert n2.call_when_available("RAFT.UPGRADE") == "OK"
+        wait_for_level(cluster, levels.NEWEST)
+        writer.size_bytes = limits.COMMAND_BYTES_MAX - 100
+        writer.wait_for_writes(12)
+        for node in cluster:
+            take_snapshot(node)
+        rolling.install(n2, __version__)
+        writer.wait_for_writes(6)
+        assert n1.status()["term"] == term, "a needless election under the new leader"
+    assert all(disk.delayed_syncs for disk in disks.values())
 
 
 @pytest.mark.nightly
