@@ -152,6 +152,8 @@ def become_candidate(replica: Replica, transfer: bool = False) -> None:
     """
     replica.term = Term(replica.term + 1)
     replica.vote = replica.id
+    # A queued pre-vote would reach a rival just before the request for its vote, and make it a candidate too.
+    replica.to_send_after_persist.clear()
     _start_campaign(replica, Role.CANDIDATE)
     replica.await_election()
     if is_won(replica):

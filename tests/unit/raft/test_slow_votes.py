@@ -7,7 +7,7 @@ import pytest
 from resplock import limits
 from resplock.raft.core import RaftCore
 from resplock.raft.log_reports import LogReport
-from resplock.raft.messages import Heartbeat, PreVoteReply, VoteReply, VoteRequest
+from resplock.raft.messages import Heartbeat, PreVoteReply, PreVoteRequest, VoteReply, VoteRequest
 from resplock.raft.roles import Role
 from resplock.types import NodeId
 from tests.unit.raft.cluster import N1, N2, N3, Cluster
@@ -82,6 +82,16 @@ def test_late_votes_are_forfeited_when_peer_reports_the_term() -> None:
     core.on_log_report("u-n3", LogReport(1, 0, 0))
     core.step(VoteReply(1, N2, N1, granted=True))
     assert not core.is_leader
+
+
+def test_candidate_withdraws_unsent_pre_vote_for_rival() -> None:
+    """It would arrive two syncs later, count in the rival's next pre-vote, and split the vote."""
+    core = Cluster(3).core("n2")
+    core.campaign()
+    core.step(PreVoteRequest(0, N3, N2, 0, 0))
+    core.step(PreVoteReply(0, N3, N2, 0, granted=True))
+    assert core.role is Role.CANDIDATE
+    assert PreVoteReply not in map(type, core.ready().send_after_persist)
 
 
 # --- backoff --------------------------------------------------------------------------------------
