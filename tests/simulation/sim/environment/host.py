@@ -660,7 +660,11 @@ class Process(TurnIO):
             command_us = self.host.command_delay or _COMMAND_US
             self.node.pacing.apply_rate.record(commands, commands * command_us / S)
         before = self._executed_index()
+        progress, replies = self.node.core.applied_index, len(self.node.replies)
         self.observer.advance(ready, self._is_late)
+        if self.node.applier.has_long_entry and self.node.core.applied_index == progress:
+            if ready.reads and len(self.node.replies) > replies:
+                raise Violation(f"I123: {self.id} serves a read within entry {progress + 1}")
         if ready.committed:  # a piece can end early, or in the middle of a command
             executed = min(max(self._executed_index() - before, 1), commands)
             self._busy_us += executed * self.host.command_delay
