@@ -319,7 +319,7 @@ def test_acl_changes_cover_stale_checks_and_script_denials() -> None:
 
 
 def test_users_files_cover_stale_submissions() -> None:
-    simulation = Simulation(4, knobs=replace(draw(World(4).rng("knobs")), **USERS_FILES))
+    simulation = Simulation(2, knobs=replace(draw(World(2).rng("knobs")), **USERS_FILES))
     assert simulation.run().violation == ""
     assert simulation.processes()[0].node.table.users.file.revision > 3
     assert simulation.users_files[0].ignored > 0

@@ -660,16 +660,20 @@ class Process(TurnIO):
             command_us = self.host.command_delay or _COMMAND_US
             self.node.pacing.apply_rate.record(commands, commands * command_us / S)
         before = self._executed_index()
-        progress, replies = self.node.core.applied_index, len(self.node.replies)
+        paused, replies = self._paused_entry(), len(self.node.replies)
         self.observer.advance(ready, self._is_late)
-        if self.node.applier.has_long_entry and self.node.core.applied_index == progress:
-            if ready.reads and len(self.node.replies) > replies:
-                raise Violation(f"I123: {self.id} serves a read within entry {progress + 1}")
+        # Only the start and the end of an entry resolve other commands.
+        if paused and paused == self._paused_entry() and len(self.node.replies) > replies:
+            raise Violation(f"I123: {self.id} serves a read within entry {paused}")
         if ready.committed:  # a piece can end early, or in the middle of a command
             executed = min(max(self._executed_index() - before, 1), commands)
             self._busy_us += executed * self.host.command_delay
         self.simulation.safety.advanced(self, ready)
         self._crash_point()
+
+    def _paused_entry(self) -> int:
+        """Return the first index of the partially applied entry, or 0 if there is none."""
+        return self.node.core.applied_index + 1 if self.node.applier.has_long_entry else 0
 
     def _executed_index(self) -> int:
         """Return the index of the last command that has started, even if its entry is not complete."""
