@@ -9,7 +9,7 @@ import pytest
 from resplock import limits
 from resplock.operations import AcquireOptions, ClientId, Disconnect, Granted, InDoubt, Values
 from tests.unit.node.servers import Caller, Server, acquire, late_turn, led_by_n1
-from tests.unit.state.test_incremental_apply import bind
+from tests.unit.state.harness import bind
 
 
 def test_batch_that_times_out_during_apply_gets_one_reply(monkeypatch):

@@ -24,6 +24,7 @@ from resplock.operations import (
     Values,
     WaitEnded,
 )
+from resplock.resp.commands import find
 from resplock.state import queries
 from resplock.state.table import LockTable
 from resplock.types import LockName, NodeId, lock_name
@@ -143,3 +144,9 @@ class ReplicaWithEvents(Replica):
     def __init__(self, level: int = levels.NEWEST) -> None:
         super().__init__(level)
         self.table.collects_events = True
+
+
+def bind(line: str) -> Any:
+    """Return the operation or query of a command line, in database 0."""
+    argv = line.encode().split()
+    return find(argv).bind(argv, 0)

@@ -11,7 +11,7 @@ from resplock import limits
 from resplock import operations as ops
 from resplock.resp.commands import find
 from resplock.state.table import LockTable
-from tests.unit.state.harness import new_table
+from tests.unit.state.harness import bind, new_table
 
 KEYS = [f"k{number}" for number in range(8)]
 CROWD = 20
@@ -21,11 +21,6 @@ CLIENT = ops.ClientId("n1", 1, 1)
 @pytest.fixture(autouse=True)
 def small_limits(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(limits, "OPERATIONS_PER_YIELD", CROWD)
-
-
-def bind(line: str):
-    argv = line.encode().split()
-    return find(argv).bind(argv, 0)
 
 
 def each(template: str) -> list:

@@ -5,18 +5,12 @@ from __future__ import annotations
 import pytest
 
 from resplock import operations as ops
-from resplock.resp.commands import find
 from resplock.state.journal.journal import ELEMENTS_MAX, Journal
 from resplock.state.snapshots import TableSnapshot
 from resplock.types import lock_name
-from tests.unit.state.harness import new_table
+from tests.unit.state.harness import bind, new_table
 
 MEMBERS = 500
-
-
-def bind(line: str) -> ops.Operation:
-    argv = line.encode().split()
-    return find(argv).bind(argv, 0)
 
 
 @pytest.mark.parametrize("is_transaction", [False, True])
