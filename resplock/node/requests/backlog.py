@@ -192,6 +192,9 @@ class Backlog:
         self.batch.acl_index, self.acl_index = self.acl_index, acl_index
         self.batch = self.reject_unauthorized(self.batch)
         self.reject_outdated_forwards()
+        # A rebuild can undo a user change, but `requeue_returned` needs nondecreasing indexes.
+        for batch in self.pipeline.returned + self.pipeline.batches:
+            batch.acl_index = min(batch.acl_index, acl_index)
 
     def reject_unauthorized(self, batch: Batch) -> Batch:
         """Reject the commands of clients whose ACL rules have changed since the batch was checked. Return the

@@ -153,6 +153,10 @@ def test_leader_that_syncs_continuously_has_recovered_from_stall() -> None:
     assert simulate(9704000521).violation == ""
 
 
+def test_rebuild_keeps_reply_order_for_acl_user() -> None:
+    assert Simulation(9740000254).run(2 * S).violation == ""
+
+
 def test_deposed_leader_keeps_reply_order_for_acl_user() -> None:
     """An overwritten batch is returned together with a later one that was rejected for lack of a leader."""
     simulation = Simulation(121738618748)

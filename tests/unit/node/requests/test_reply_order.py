@@ -31,7 +31,7 @@ FATES = (("accept",), ("accept",), ("lose",), ("send_back",), ())
 TRAFFIC = [(sends, "forward", *fate) for sends in ("ann_sends", "bob_sends") for fate in FATES]
 OTHER_STEPS = (
     *("ann_sends", "bob_sends", "forward", "accept", "lose", "send_back"),
-    *("reject_queued", "change_ann", "time_out", "elect", "reveal_losses"),
+    *("reject_queued", "change_ann", "rebuild", "time_out", "elect", "reveal_losses"),
 )
 
 
@@ -105,6 +105,10 @@ class Follower:
             lambda each: index if each.source is self.ann else 0, unchanged, index
         )
 
+    def rebuild(self):
+        """Return to a state from before all user changes, as after an apply error."""
+        self.backlog.on_acl_change(lambda _: 0, unchanged, 0)
+
     def time_out(self):
         self.pipeline.mark_in_doubt()
 
@@ -167,6 +171,17 @@ def test_no_op_does_not_separate_acl_rejection_from_returned_commands():
             *("ann_sends", "change_ann", "reply", "forward"),
         )
     )
+
+
+def test_acl_rejection_does_not_overtake_command_from_before_rebuild():
+    follower = Follower()
+    follower.change_ann()
+    for step in ("ann_sends", "forward", "rebuild", "ann_sends", "forward"):
+        getattr(follower, step)()
+    follower.backlog.on_acl_change(lambda _: 1, unchanged, 1)  # the change is applied again
+    for step in ("send_back", "forward", "accept", "reply"):
+        getattr(follower, step)()
+    assert [to.number for to, _ in follower.replies] == [0, 1]
 
 
 def test_new_command_waits_for_returned_batch_after_lost_one_is_resubmitted():
