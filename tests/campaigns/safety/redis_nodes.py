@@ -141,7 +141,7 @@ class SentinelSession(Session):
             return False
         finally:
             client.sentinels[0].close()
-        return super()._connect(SimpleNamespace(host=host, port=port))
+        return super()._connect(SimpleNamespace(host=host, port=port, password=""))
 
     def _argv(self, command: Command, ttl_ms: int) -> tuple[object, ...]:
         return script_call(command, ttl_ms)
