@@ -31,6 +31,9 @@ final class Unfinished {
   /** The work that keeps each hold, by the lock's name. */
   private static final Map<String, Map<Hold, Object>> RUNNING = new ConcurrentHashMap<>();
 
+  /** The release is asynchronous, so the application can exit between its work's end and that. */
+  private static final ExitHook EXIT_HOOK = new ExitHook(Unfinished::releaseBeforeExit);
+
   private Unfinished() {}
 
   /**
@@ -77,7 +80,24 @@ final class Unfinished {
     RUNNING.keySet().forEach(Unfinished::releaseFinished);
   }
 
+  /** Work that is still running keeps its lock, which expires after the exit. */
+  private static void releaseBeforeExit() {
+    releaseAllFinished();
+    var releases =
+        RUNNING.values().stream()
+            .flatMap(all -> all.keySet().stream())
+            .filter(hold -> !hold.isHeld())
+            .map(Hold::release)
+            .toArray(CompletableFuture<?>[]::new);
+    try {
+      Blocking.awaitAtMost(CompletableFuture.allOf(releases), Engine.CLOSE_TIMEOUT);
+    } catch (InterruptedException _) {
+      // Nothing interrupts a shutdown hook.
+    }
+  }
+
   private static void track(Hold hold, Object work) {
+    EXIT_HOOK.retain();
     RUNNING.compute(
         hold.name,
         (_, known) -> {
@@ -88,7 +108,8 @@ final class Unfinished {
     // Not at the start of the release, or another thread's acquire could still overtake it.
     hold.ended
         .thenCompose(loss -> loss == null ? hold.released : CompletableFuture.completedFuture(null))
-        .thenRun(() -> RUNNING.computeIfPresent(hold.name, (_, all) -> without(hold, all)));
+        .thenRun(() -> RUNNING.computeIfPresent(hold.name, (_, all) -> without(hold, all)))
+        .thenRun(EXIT_HOOK::release);
   }
 
   private static Map<Hold, Object> without(Hold hold, Map<Hold, Object> all) {
