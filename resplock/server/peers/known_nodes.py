@@ -59,6 +59,8 @@ class KnownNodes:
         self._reloader = reloader
         self._members: tuple[Member, ...] = ()
         """The other members of the cluster."""
+        self._removed: frozenset[str] = frozenset()
+        """The tombstones of removed members, which a late reply or a lagging node can still report."""
         self._reported_members: dict[str, tuple[Member, ...]] = {}
         """The members that each known node has reported, by that node's address."""
         self._pending_names: set[str] = set()
@@ -75,16 +77,13 @@ class KnownNodes:
             self._lookup_task.cancel()
 
     def set_members(self, members: tuple[Member, ...], removed: frozenset[str]) -> None:
-        """Update the cluster's members, and forget reported members that have been removed."""
+        """Update the cluster's members, and the tombstones of its former members."""
         if not self._members:
             # Reports from before this node had members may rest only on the --join address.
             self._reported_members.clear()
         me = self._peers.identity.member.id
         self._members = tuple(member for member in members if member.id != me)
-        for address, reported in self._reported_members.items():
-            self._reported_members[address] = tuple(
-                each for each in reported if tombstone(each) not in removed
-            )
+        self._removed = removed
 
     # --- certificate checks ----------------------------------------------------------------------
 
@@ -181,7 +180,8 @@ class KnownNodes:
             yield settings.join.peer_address, ""
         for members in (self._members, *self._reported_members.values()):
             for member in members:
-                yield member.peer_address, member.id
+                if tombstone(member) not in self._removed:
+                    yield member.peer_address, member.id
 
     # --- lookups on known nodes ------------------------------------------------------------------
 

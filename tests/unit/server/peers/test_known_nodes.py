@@ -153,6 +153,24 @@ def test_removed_certificate_is_rejected_with_new_uuid(
     on_uvloop(run)()
 
 
+def test_lagging_member_cannot_vouch_for_removed_certificate(
+    authority: CertificateAuthority,
+) -> None:
+    async def run() -> None:
+        one, two, three, again = (
+            TlsNode(id, authority.issue(id), uuid)
+            for id, uuid in (("n1", ""), ("n2", ""), ("n3", "old"), ("n3", "new"))
+        )
+        async with nodes(one, two, three, again, acquainted=False):
+            one.set_members(two, removed=(tombstone(three.member),))
+            two.set_members(one, three)
+            assert "n1 knows no node" in await rejection(
+                again, one.port, one.id, ConnectionKind.RAFT
+            )
+
+    on_uvloop(run)()
+
+
 def test_tls_cluster_names_admits_unknown_peer(authority: CertificateAuthority) -> None:
     """All nodes that n3 knew were replaced while it was down, so none can vouch for n4."""
 
