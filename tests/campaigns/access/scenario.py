@@ -284,7 +284,6 @@ class Scenario:
         if method is Login.CERTIFICATE:
             files = self._authority.issue(user)
             context = ssl.create_default_context(cafile=files["tls_ca_cert_file"])
-            context.verify_flags &= ~ssl.VERIFY_X509_STRICT  # the test CA omits key identifiers
             context.load_cert_chain(files["tls_cert_file"], files["tls_key_file"])
             return Probe(self._wires.enter_context(Wire(self._tls_port, tls=context)), ())
         login: tuple[object, ...] = ("AUTH", user, password)
