@@ -37,9 +37,14 @@ mkdir -p "$root/etc/systemd/system"
 
 mkdir -p "$root/opt/resplock"
 mount --rbind "$4" "$root/opt/resplock"
-cat >"$root/usr/bin/resplock" <<'END'
+# The service cannot read home directories, where pyenv and uv install Python.
+python=$(realpath "$4/.venv/bin/python")
+mkdir -p "$root/opt/resplock-python"
+mount --bind "${python%/bin/*}" "$root/opt/resplock-python"
+cat >"$root/usr/bin/resplock" <<END
 #!/bin/sh
-PYTHONPATH=/opt/resplock exec /opt/resplock/.venv/bin/python -m resplock "$@"
+PYTHONPATH=/opt/resplock:/opt/resplock/.venv/lib/${python##*/}/site-packages \\
+    exec /opt/resplock-python/bin/${python##*/} -m resplock "\$@"
 END
 chmod 755 "$root/usr/bin/resplock"
 
