@@ -167,8 +167,8 @@ class SlowDisks(Phase):
 
     def _check_timeouts_are_normal(self) -> None:
         def is_normal(process: Process) -> bool:
-            core = process.core
-            if core.election_backoffs or core.grace_ticks or process.node.disks.is_outlier:
+            core, disks = process.core, process.node.disks
+            if core.election_backoffs or core.grace_ticks or disks.is_outlier or disks.is_slow:
                 return False
             return core.is_leader or core.election_timeout < 2 * core.config.election_ticks
 
