@@ -41,7 +41,14 @@ from resplock.raft.entries import (
     SnapshotMeta,
     configuration_of,
 )
-from resplock.raft.messages import AppendReply, HeartbeatReply, Message, PreVoteRequest, VoteReply
+from resplock.raft.messages import (
+    AppendReply,
+    HeartbeatReply,
+    Message,
+    PreVoteReply,
+    PreVoteRequest,
+    VoteReply,
+)
 from resplock.raft.ready import Ready
 from resplock.raft.roles import Role
 from resplock.state.snapshots import TableSnapshot
@@ -415,6 +422,9 @@ class SafetyChecker:
         match message:
             case VoteReply(granted=True):
                 self._check_vote(process, message)
+            case PreVoteReply(granted=True):
+                if message.term < durable.term and durable.vote == process.id:
+                    raise Violation(f"I124: {message} was sent by a candidate of a later term")
             case AppendReply(accepted=True) | HeartbeatReply():
                 if message.match_index > disk.durable_index:
                     raise Violation(

@@ -80,6 +80,17 @@ def early_elections_back_off(patch: Patch) -> None:
     patch.setattr(elections, "campaign_early", campaign_early)
 
 
+@mutant_with(
+    servers=5, faults={"pause": 200 * MS}, delay=60 * MS, jitter=50, election_timeout_ms=200
+)
+def candidate_sends_queued_pre_vote(patch: Patch) -> None:
+    """I124: the rival counts the pre-vote, votes for itself, and splits the vote.
+
+    A pause makes a server read the rival's request and its own quorum in one turn.
+    """
+    edit_source(patch, elections.become_candidate, "replica.to_send_after_persist.clear()", "pass")
+
+
 @mutant_with(**SLOW_VOTER | {"election_timeout_ms": 200})
 def late_votes_are_ignored(patch: Patch) -> None:
     """I80: a candidate needs many terms, until its timeout has grown to the length of a vote."""
