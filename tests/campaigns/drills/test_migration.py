@@ -447,6 +447,7 @@ def test_client_without_a_password_cuts_over_and_back(tmp_path: Path, programs: 
             return client.stdout.readline().strip()
 
         assert acquire("first") == "granted"
+        site.target.remove_requirepass()
         run(CONNECT, CHECK, LOCK_REDIS)
         eventually(lambda: "NOAUTH" in acquire("first"), "the client has reconnected to Redis")
         run(COPY, OPEN_RESPLOCK)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import hashlib
 import re
+import signal
 import tomllib
 from contextlib import ExitStack, suppress
 from pathlib import Path
@@ -36,7 +37,11 @@ class Target:
             if not _OF_A_MACHINE.fullmatch(name)
         ]
         flags += [*self.certificates.flags, f"--sentinel-name={MASTER_NAME}"]
-        flags.append(f"--users-file={self._users}" if has_users_file else "--requirepass=ops")
+        self._config = directory / "resplock.toml"
+        self._config.write_text("" if has_users_file else 'requirepass = "ops"')
+        flags.append(f"--config={self._config}")
+        if has_users_file:
+            flags.append(f"--users-file={self._users}")
         # The memory limit is low, so that a drill can make the cluster reclaim token keys.
         flags.append("--maxmemory=2mb")
         self.cluster = Cluster(directory, 3, *flags)
@@ -58,6 +63,16 @@ class Target:
         with suppress(AssertionError):  # the login gets CLUSTERDOWN
             return len(self.cluster.statuses()) == len(self.ports)
         return False
+
+    def remove_requirepass(self) -> None:
+        """Prepare for applications without a password, as the page describes."""
+        for node in self.cluster:
+            node.user = "ops"
+        self.cluster["n1"].call_when_available("ACL", "SETUSER", "default", "reset")
+        self._config.write_text("")
+        for node in self.cluster:
+            node.signal(signal.SIGHUP)
+            node.wait_for_log("settings reloaded")
 
     def remove_application_from_users_file(self) -> None:
         """Prepare for a cutover, as the page describes."""
