@@ -195,7 +195,8 @@ class PeerTls:
         """End the links and snapshot transfers that are no longer admitted. This delivers events."""
         for stream in self._streams:
             if not stream.close_reason and (rejection := self._distrust(stream)):
-                stream.fail(rejection.text)
+                # A plaintext link may only predate the password. The next dial reports if the peer lacks it.
+                stream.fail(rejection.text if stream.tls else "reconnecting with the password")
 
     def _distrust(self, stream: Stream) -> Rejection | None:
         keyring = self.keyring
