@@ -17,8 +17,6 @@ from tests.framework.cluster import Cluster, ClusterNode
 from tests.framework.ports import Ports
 from tests.framework.releases import check_out
 from tests.framework.users import password_hash
-from tests.framework.waiting import eventually
-from tests.framework.wire import ConnectionClosed
 
 
 class Setup(NamedTuple):
@@ -106,9 +104,13 @@ def start(setup: Setup) -> Iterator[Servers]:
                 authority = certificates.CertificateAuthority(directory / "ca")
                 files, ca_file = authority.issue("node", setup.certificate_host), authority.file
                 node.options += tuple(f"--{k.replace('_', '-')}={v}" for k, v in files.items())
-        for node in cluster if setup.has_users_file else ():
-            node.options += (f"--users-file={write_users(directory, 1, setup.password)}",)
+        # A password that is set later makes the nodes reconnect, which can change the leader.
+        for node in cluster if setup.password else ():
             node.password = setup.password
+            if setup.has_users_file:
+                node.options += (f"--users-file={write_users(directory, 1, setup.password)}",)
+            else:
+                node.options += (f"--requirepass={setup.password}",)
         if setup.release:
             source = check_out(setup.release, directory, "resplock")
             for node in cluster:
@@ -123,10 +125,6 @@ def start(setup: Setup) -> Iterator[Servers]:
         leader = cluster.leader()
         if setup.release:
             assert f"resplock {setup.release} " in leader.start_line, leader.start_line
-        if setup.password and not setup.has_users_file:
-            assert leader.call("ACL", "SETUSER", "default", f">{setup.password}") == "OK"
-            for node in cluster:
-                _wait_for_password(node, setup.password)
         nodes = sorted(cluster, key=lambda node: node is not leader)
         yield Servers(
             cluster,
@@ -159,17 +157,3 @@ def _add_slow_disk(node: ClusterNode) -> SlowDisk:
     disk = SlowDisk(node.directory / "sync-delay")
     node.through = disk.prefix
     return disk
-
-
-def _wait_for_password(node: ClusterNode, password: str) -> None:
-    """Wait until the node requires the password. A follower applies it after the leader has replied."""
-
-    def accepts_password() -> bool:
-        try:
-            with node.wire() as wire:
-                return wire.call("AUTH", password) == "OK"
-        except ConnectionClosed:  # applying the password closes the default user's connections
-            return False
-
-    eventually(accepts_password, f"{node.id} accepts the password")
-    node.password = password
