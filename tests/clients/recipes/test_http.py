@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import sqlite3
+from contextlib import closing
 
 import pytest
 
@@ -28,5 +29,5 @@ def test_write_with_stale_token_is_rejected(site: Site, port: int) -> None:
         site.write("prices.json", body)
         sender = site.host(f"export RESPLOCK_FENCING_TOKEN={version}; {send}")
         assert sender.ends() == status, sender.printed()
-    with sqlite3.connect(site.directory / "prices.db") as database:
+    with closing(sqlite3.connect(site.directory / "prices.db")) as database:
         assert database.execute("SELECT version, body FROM prices").fetchall() == [(7, b"last")]

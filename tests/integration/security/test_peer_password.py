@@ -24,7 +24,7 @@ from tests.framework.process import COMMAND, run
 from tests.framework.releases import PREVIOUS, check_out
 from tests.framework.users import log_in, mount_users_file, password_hash
 from tests.framework.waiting import eventually
-from tests.framework.wire import by_field
+from tests.framework.wire import ConnectionClosed, by_field
 
 REJECTION = "share no administrator's password"
 ADMINISTRATOR = ("on", "~*", "&*", "+@all")
@@ -89,7 +89,13 @@ def rejoin(cluster, node):
     """Start a node that accepts the test's login only once it has caught up."""
     node.spawn()
     node.wait_for_start_line()
-    eventually(lambda: log_in(node, node.user, node.password) == "OK", f"{node.id} catches up")
+
+    def accepts_login():
+        # A node closes the default user's connections when it learns that the log has changed that user.
+        with suppress(ConnectionClosed):
+            return log_in(node, node.user, node.password) == "OK"
+
+    eventually(accepts_login, f"{node.id} catches up")
     cluster.wait_until_healthy()
 
 
