@@ -61,6 +61,10 @@ def tasks_share_owner() -> None:
 @mutant("delayed_acquire", "the delayed acquire got the lock")
 def cancel_omits_request() -> None:
     abandoned.Cancellation.command = property(lambda it: ("LOCK.CANCEL", it.names[0], it.owner))
+    # A retry releases instead, so that only an acquire that arrives later keeps its lock.
+    abandoned.PendingCancellations._command = lambda _, it: abandoned.Send(
+        ("LOCK.RELEASE", it.names[0], it.owner), abandoned.TIMEOUT_S
+    )
 
 
 @mutant("stopped_cluster", "exceeded their limits: .*a try-lock")

@@ -64,7 +64,8 @@ def delayed_acquire(trial: Trial) -> None:
     job = trial.start(ttl_s=LONG_TTL_S)
     wait_until(lambda: acquires.matches, "the client sends the acquire")
     cancel_before_work(job)
-    wait_until(lambda: "LOCK.CANCEL" in trial.proxy.answered, "the server gets a cancellation")
+    undoing = {"LOCK.CANCEL", "LOCK.RELEASE"}
+    wait_until(lambda: undoing & {*trial.proxy.answered}, "the server gets a cancellation")
     for command in acquires.matches:
         with contextlib.suppress(ResponseError):
             trial.send(*command)
