@@ -350,6 +350,7 @@ def test_node_that_joins_restored_cluster_needs_valid_file(
     wait_for_login(standalone)
     cluster = make_cluster(2, "--auto-join", "--election-timeout-ms=2000")
     restore(standalone, cluster["n1"], "--node-id=n1")
+    cluster["n2"].options += (f"--requirepass={ADMIN}",)  # its invalid file admits it nowhere
     for node in cluster:
         configure(node, users(2, "new", more="user broken +nosuch"))
         node.spawn()
