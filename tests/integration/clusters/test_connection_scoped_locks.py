@@ -102,6 +102,7 @@ def test_leader_that_waits_for_slow_follower_closes_holder_before_rival_is_grant
 
 
 @pytest.mark.slow
+@pytest.mark.timing  # after a slow sync, the stall does not block the follower, which keeps its holder
 def test_ping_during_disk_stall_gets_no_reply_after_rival_is_granted(
     deployment: Deployment,
 ) -> None:

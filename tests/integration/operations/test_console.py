@@ -182,13 +182,21 @@ def test_column_sort_spans_all_pages(make_server: MakeServer, tmp_path: Path, pa
     server = make_server().start()
     names = [f"job/{number}" for number in range(65)]
     oldest, newest = names[40], names[7]
-    server.call("LOCK.ACQUIRE", oldest, "zed", "TTL", 86_000_000)
+
+    def acquire(name: str, holder: str, ttl_ms: int) -> None:
+        with server.wire() as wire:
+            wire.call(
+                "CLIENT", "SETNAME", holder
+            )  # the page masks the owner, and shows this instead
+            wire.call("LOCK.ACQUIRE", name, holder, "TTL", ttl_ms)
+
+    acquire(oldest, "zed", 86_000_000)
     _wait_for_a_later_timestamp(server, oldest)
     for name in names:
         if name not in (oldest, newest):
-            server.call("LOCK.ACQUIRE", name, "worker", "TTL", 3_600_000)
+            acquire(name, "worker", 3_600_000)
     _wait_for_a_later_timestamp(server, names[-1])
-    server.call("LOCK.ACQUIRE", newest, "abe", "TTL", 600_000)
+    acquire(newest, "abe", 600_000)
     server.call("LOCK.ENQUEUE", "job/33", "waiter", "WAIT", 600_000, "TTL", 600_000)
 
     with console(f"redis://127.0.0.1:{server.port}", tmp_path) as address:
