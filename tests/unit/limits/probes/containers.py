@@ -108,7 +108,7 @@ def replies_in_one_step(n: int) -> bool:
 def owner_has_no_queue(n: int) -> bool:
     cache = _cache_of_one_owner(n)
     assert [
-        cache.get(b"me", b"%d" % index, [lock_name(0, b"k")]).index for index in range(n)
+        cache.get(b"me", b"%d" % index, (lock_name(0, b"k"),)).index for index in range(n)
     ] == list(range(n))
     assert [reply.index for reply in cache.of_owner(b"me")] == list(range(n))
     return not cache._by_owner.queues

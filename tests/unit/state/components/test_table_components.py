@@ -285,8 +285,8 @@ def test_cached_replies_per_owner_are_limited_below_level_17() -> None:
         table.apply(number + 1, number + 1, [acquire(b"r%d" % number)])
     table.apply(1000, 1000, [acquire(b"r", A, b"you")])
     assert len(table.reply_cache) == limits.REQUESTS_PER_OWNER + 1
-    assert table.reply_cache.get(b"me", b"r4", [A]) is None
-    assert table.reply_cache.get(b"me", b"r5", [A]) is not None
+    assert table.reply_cache.get(b"me", b"r4", (A,)) is None
+    assert table.reply_cache.get(b"me", b"r5", (A,)) is not None
 
 
 def test_full_reply_cache_evicts_oldest(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -294,7 +294,7 @@ def test_full_reply_cache_evicts_oldest(monkeypatch: pytest.MonkeyPatch) -> None
     table = new_table()
     table.apply(1, 1, [acquire(b"r", A, b"%d" % number) for number in range(5)])
     remembered = [
-        table.reply_cache.get(b"%d" % number, b"r", [A]) is not None for number in range(5)
+        table.reply_cache.get(b"%d" % number, b"r", (A,)) is not None for number in range(5)
     ]
     assert remembered == [False, False, True, True, True]
 

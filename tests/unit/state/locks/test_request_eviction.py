@@ -106,7 +106,7 @@ def test_requests_are_found_while_owner_gains_and_loses_replies(state):
         cache.evict_expired(state.now + limits.REPLY_CACHE_TTL_MS, len(cache) - 3)
         kept = requests_of(state.table)
         for key in product([b"a", b"b", b"c"], [b"%d" % each for each in range(9)]):
-            found = cache.get(*key, [lock_name(1, key[0])])
+            found = cache.get(*key, (lock_name(1, key[0]),))
             assert (found and (found.owner, found.request)) == (key if key in kept else None)
 
 
