@@ -21,6 +21,17 @@ CA, SERVER, CLIENT = "ca", "server", "client"
 LOCAL_HOSTS = ("localhost", "127.0.0.1", "::1")
 """The hosts that every server certificate includes."""
 _DAYS = 365
+CA_KEY_USAGE = x509.KeyUsage(
+    digital_signature=False,
+    content_commitment=False,
+    key_encipherment=False,
+    data_encipherment=False,
+    key_agreement=False,
+    key_cert_sign=True,
+    crl_sign=True,
+    encipher_only=False,
+    decipher_only=False,
+)
 
 
 def make_certificates(directory: Path, hosts: Iterable[str] = (), days: int = _DAYS) -> None:
@@ -61,21 +72,10 @@ def _load_ca(directory: Path) -> CertificateAuthority | None:
 def _create_ca(directory: Path) -> CertificateAuthority:
     key = ec.generate_private_key(ec.SECP256R1())
     name = _name("resplock development CA")
-    usage = x509.KeyUsage(
-        digital_signature=False,
-        content_commitment=False,
-        key_encipherment=False,
-        data_encipherment=False,
-        key_agreement=False,
-        key_cert_sign=True,
-        crl_sign=True,
-        encipher_only=False,
-        decipher_only=False,
-    )
     certificate = (
         _builder(name, name, key, 10 * _DAYS)
         .add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)
-        .add_extension(usage, critical=True)
+        .add_extension(CA_KEY_USAGE, critical=True)
         .sign(key, hashes.SHA256())
     )
     _write(directory, CA, certificate, key)

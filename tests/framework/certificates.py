@@ -19,7 +19,7 @@ from cryptography.hazmat.primitives.asymmetric import ec, rsa
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from resplock.cli.certs import DevCertificates
-from resplock.cli.dev_certificates import make_certificates
+from resplock.cli.dev_certificates import CA_KEY_USAGE, make_certificates
 
 
 class ClientFiles(NamedTuple):
@@ -109,17 +109,6 @@ def shared() -> Certificates:
 
 
 SERVER, CLIENT = ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH
-_SIGNS_CERTIFICATES = x509.KeyUsage(
-    digital_signature=False,
-    content_commitment=False,
-    key_encipherment=False,
-    data_encipherment=False,
-    key_agreement=False,
-    key_cert_sign=True,
-    crl_sign=True,
-    encipher_only=False,
-    decipher_only=False,
-)
 
 
 class CertificateAuthority:
@@ -188,7 +177,7 @@ class CertificateAuthority:
             )
         )
         if is_authority:
-            builder = builder.add_extension(_SIGNS_CERTIFICATES, critical=True)
+            builder = builder.add_extension(CA_KEY_USAGE, critical=True)
         if names:
             builder = builder.add_extension(
                 x509.SubjectAlternativeName(map(_name, names)), critical=False
