@@ -235,9 +235,11 @@ class KnownNodes:
             return
         if is_joining and self._members:
             return  # the log has provided the members in the meantime
-        self._reported_members[address] = tuple(
-            map(from_wire_member, (peer_hello.server, *peer_hello.members))
-        )
+        reported = peer_hello.members
+        # Any other node is already known, and one with a new disk would outlive its member's tombstone.
+        if (join := self._settings.join) and address == join.peer_address:
+            reported += (peer_hello.server,)
+        self._reported_members[address] = tuple(map(from_wire_member, reported))
 
 
 _ADVICE = (

@@ -5,6 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Any
 
+import msgspec
 import pytest
 
 from resplock.addresses import parse_address, parse_cluster
@@ -166,6 +167,23 @@ def test_lagging_member_cannot_vouch_for_removed_certificate(
             two.set_members(one, three)
             assert "n1 knows no node" in await rejection(
                 again, one.port, one.id, ConnectionKind.RAFT
+            )
+
+    on_uvloop(run)()
+
+
+def test_node_wiped_before_removal_cannot_vouch_for_itself(authority: CertificateAuthority) -> None:
+    async def run() -> None:
+        one, two, wiped, stranger = (
+            TlsNode(id, authority.issue(id)) for id in ("n1", "n2", "n3", "n9")
+        )
+        async with nodes(one, two, wiped, stranger, acquainted=False):
+            three = msgspec.structs.replace(wiped.member, uuid="old")
+            one.peers.set_members((two.member, three), ())
+            await rejection(stranger, one.port, one.id, ConnectionKind.RAFT)  # n1 queries n3
+            one.set_members(two, removed=(tombstone(three),))
+            assert "n1 knows no node" in await rejection(
+                wiped, one.port, one.id, ConnectionKind.RAFT
             )
 
     on_uvloop(run)()
