@@ -86,7 +86,7 @@ final class Unfinished {
     var releases =
         RUNNING.values().stream()
             .flatMap(all -> all.keySet().stream())
-            .filter(hold -> !hold.isHeld())
+            .filter(hold -> hold.ended.isDone() && hold.ended.join() == null) // not lost
             .map(Hold::release)
             .toArray(CompletableFuture<?>[]::new);
     try {

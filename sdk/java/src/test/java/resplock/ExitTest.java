@@ -1,10 +1,12 @@
 package resplock;
 
+import static java.util.concurrent.TimeUnit.SECONDS;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 
 import java.io.File;
 import java.net.URISyntaxException;
 import java.nio.file.Path;
+import java.time.Duration;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.FutureTask;
 import org.junit.jupiter.params.ParameterizedTest;
@@ -13,7 +15,7 @@ import org.junit.jupiter.params.provider.CsvSource;
 /** What becomes of the lock for returned work if the JVM exits without closing the client. */
 class ExitTest extends Fixture {
   @ParameterizedTest
-  @CsvSource({"future, 1", "task, 1", "running, 0"})
+  @CsvSource({"future, 1", "task, 1", "running, 0", "expired, 0"})
   void onlyFinishedWorkIsReleasedAtExit(String kind, int releases) throws Exception {
     FakeNode node = node();
     String java = ProcessHandle.current().info().command().orElseThrow();
@@ -42,6 +44,13 @@ class ExitTest extends Fixture {
               }
             };
         client.withLock("job", _ -> task).run();
+      } else if (arguments[1].equals("expired")) {
+        var ttl = Duration.ofSeconds(2);
+        var options = LockOptions.builder().ttl(ttl).build();
+        var _ = client.withLock("job", options, _ -> new CompletableFuture<Integer>());
+        // As in a frozen process, the hook runs before the event loop notices the expiry.
+        EventLoop.execute(() -> new CompletableFuture<>().completeOnTimeout(0, 3, SECONDS).join());
+        Thread.sleep(ttl);
       } else {
         var work = client.withLock("job", _ -> new CompletableFuture<Integer>());
         if (arguments[1].equals("future")) {
