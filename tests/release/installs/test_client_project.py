@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import sys
 from pathlib import Path
 
 import pytest
@@ -42,6 +43,7 @@ def test_client_only_project_runs_test_cluster(installer: str, tmp_path: Path) -
     (project / "check.py").write_text(APPLICATION_TEST)
     machine = Machine(tmp_path)
     machine.run("pip install uv" if installer == "uv" else "pip install 'pip>=25.1'")
+    machine.env["UV_PYTHON"] = sys.executable  # the default Python may be too new for the server
     venv = project / ".venv" if installer == "uv" else tmp_path / "venv"
     develop, ship = COMMANDS[installer]
 
