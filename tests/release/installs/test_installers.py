@@ -22,7 +22,7 @@ INSTALLERS = {
     "pipx": "pipx install --force",
     "pipx-uv": "pipx install --force",
     "uv-pip": "uv pip install",
-    "uv-tool": "uv tool install",
+    "uv-tool": f"uv tool install --python {sys.executable}",
 }
 SOURCES = {
     "clone": ("{clone}", "{clone}/compiled"),
@@ -106,6 +106,8 @@ def test_installer_switches_between_pure_and_compiled_builds(
     assert machine.build() == f"commit {revision[:7]}, compiled"
     # pipx builds a URL one more time, to find out the package's name.
     builds_max = 2 if "pipx" in installer and source != "clone" else 1
+    if "uv" in installer and source == "branch":
+        builds_max += 1  # uv builds the branch for its metadata, and then the commit
     assert 1 <= compilations() - before <= builds_max
 
     machine.run(plain)
@@ -133,7 +135,7 @@ def test_installer_replaces_client_package_with_console(
 @pytest.mark.parametrize("directory", ["", "compiled"])
 def test_uv_rebuilds_a_clone_after_a_commit(directory: str, machine: Machine, clone: Path) -> None:
     commit(clone)
-    machine.run(f"uv tool install {clone / directory}")
+    machine.run(f"{INSTALLERS['uv-tool']} {clone / directory}")
     revision = commit(clone)
     machine.run("uv tool upgrade resplock")
     build = "compiled" if directory else "pure Python"
