@@ -7,6 +7,7 @@ Pure.
     rows.py       queues and a hash index in arrays, for the reply cache
     timers.py     a timer wheel for expiries and timeouts
     interning.py  interning of integers and owners, to save memory
+    untracked.py  dicts that the garbage collector does not traverse
     run_sort.py   a merge sort in short steps
     pieces.py     runs a generator of work to its end
     blake2.py     the hash function for digests and scan positions

@@ -2,7 +2,7 @@
 
 Pure and derived: rebuilt from the records on restore. Most owners hold one lock, and a set per owner would
 use more memory than the lock itself. A single member is therefore stored directly. Two or more are stored as
-the keys of a dict, which the garbage collector does not need to traverse, unlike a set.
+the keys of a dict.
 """
 
 from __future__ import annotations
@@ -11,6 +11,7 @@ from collections.abc import Iterable, KeysView
 from typing import Any, Protocol, TypeAlias
 
 from resplock.operations import ClientId
+from resplock.state.containers.untracked import untracked
 from resplock.types import LockName, NodeId
 
 HoldKey: TypeAlias = tuple[LockName, bytes]
@@ -29,7 +30,7 @@ class MultiMap[Key, Member: Sortable]:
     __slots__ = ("_members",)
 
     def __init__(self) -> None:
-        self._members: dict[Key, Member | dict[Member, None]] = {}
+        self._members: dict[Key, Member | dict[Member, None]] = untracked({})
 
     def __len__(self) -> int:
         return len(self._members)
@@ -46,7 +47,7 @@ class MultiMap[Key, Member: Sortable]:
         elif isinstance(members, dict):
             members[member] = None
         elif members != member:
-            self._members[key] = {members: None, member: None}
+            self._members[key] = untracked({members: None, member: None})
 
     def remove(self, key: Key, member: Member) -> None:
         """Remove a member, which must be present."""

@@ -4,8 +4,7 @@ Pure and derived: rebuilt from the records on restore. Most holds are released l
 adding and removing a timer must be cheap and leave no garbage. Distant deadlines are kept unsorted in one
 dict per 256 ms bucket, and a bucket moves into the heap only when it is due.
 
-Buckets are dicts because the garbage collector skips a dict of bytes and integers, but traverses every set
-(50 ms for a million locks). Their values are offsets below 256, which Python interns.
+A bucket's values are offsets below 256, which Python interns.
 
 Invariants:
 
@@ -24,6 +23,7 @@ from heapq import heapify, heappop, heappush
 from typing import Final, final
 
 from resplock import limits
+from resplock.state.containers.untracked import untracked
 from resplock.types import LockName
 
 _BUCKET_BITS: Final = 8
@@ -80,7 +80,7 @@ class Timers[Name: (LockName, int)]:
             # The bucket is new, or was kept after it became empty.
             self._nonempty_buckets += 1
             if bucket is None:
-                bucket = self._buckets[bucket_number] = {}
+                bucket = self._buckets[bucket_number] = untracked({})
                 heappush(self._bucket_heap, bucket_number)
         bucket[name] = deadline_ms & _OFFSET_MASK
 
