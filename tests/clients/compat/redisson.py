@@ -145,7 +145,7 @@ REDISSON_TESTS = Suite(
         "testLockIsNotRenewedAfterInterruptedTryLock": _TIMING,
         # This checks the client's own renewal list while 16 threads change it. It can fail on Redis too.
         "testConcurrencyTryLockUnLock": _TIMING,
-        # A fair lock test interrupts a waiter, whose client can then keep the subscription. Later tests find it.
+        # A fair lock test interrupts a waiter, whose client can keep the subscription for later tests.
         'Expecting empty but was: ["redisson_lock__channel:{test-fair-lock}': _TIMING,
         # The client sends EXISTS to a follower, which may have stored the grant but not yet applied it.
         "SpinLockTest.testInCluster() Expecting value": "`isLocked()` can be stale in cluster mode",
