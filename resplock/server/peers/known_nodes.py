@@ -237,7 +237,7 @@ class KnownNodes:
             return  # the log has provided the members in the meantime
         reported = peer_hello.members
         # Any other node is already known, and one with a new disk would outlive its member's tombstone.
-        if (join := self._settings.join) and address == join.peer_address:
+        if not self._members and (join := self._settings.join) and address == join.peer_address:
             reported += (peer_hello.server,)
         self._reported_members[address] = tuple(map(from_wire_member, reported))
 

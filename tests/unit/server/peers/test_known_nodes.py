@@ -172,12 +172,17 @@ def test_lagging_member_cannot_vouch_for_removed_certificate(
     on_uvloop(run)()
 
 
-def test_node_wiped_before_removal_cannot_vouch_for_itself(authority: CertificateAuthority) -> None:
+@pytest.mark.parametrize("is_join_node", [False, True])
+def test_node_wiped_before_removal_cannot_vouch_for_itself(
+    authority: CertificateAuthority, is_join_node: bool
+) -> None:
     async def run() -> None:
         one, two, wiped, stranger = (
             TlsNode(id, authority.issue(id)) for id in ("n1", "n2", "n3", "n9")
         )
         async with nodes(one, two, wiped, stranger, acquainted=False):
+            if is_join_node:
+                one.use(join=parse_address(f"127.0.0.1:1@{wiped.port}"))
             three = msgspec.structs.replace(wiped.member, uuid="old")
             one.peers.set_members((two.member, three), ())
             await rejection(stranger, one.port, one.id, ConnectionKind.RAFT)  # n1 queries n3
