@@ -27,6 +27,7 @@ from resplock.redis.strings import parse_int64
 from resplock.state.components import memory
 from resplock.state.components.records import CollectionRecord, Element, Mode
 from resplock.state.containers.slotmap import FrozenView, SlotMap
+from resplock.state.containers.untracked import untracked
 from resplock.types import LockName
 
 MODES: Final[dict[CollectionType, Mode]] = {
@@ -127,7 +128,7 @@ class Collection:
 
     def __init__(self, mode: Mode) -> None:
         self.mode = mode
-        self.elements: Elements = {}
+        self.elements: Elements = untracked({})
         self._array: list[bytes] = []
         """The items of a list, after `_head` unused positions."""
         self._head = 0
@@ -202,7 +203,7 @@ class Collection:
     def from_contents(cls, mode: Mode, elements: Elements, items: list[bytes]) -> Collection:
         """Return a collection that takes ownership of `elements` and `items`, without copying them."""
         created = cls(mode)
-        created.elements, created._array = elements, items
+        created.elements, created._array = untracked(elements), items
         created._rebuild_derived()
         return created
 
@@ -221,7 +222,7 @@ class Collection:
         """Return an independent copy."""
         copy = Collection(self.mode)
         copy.elements, copy._array, copy._head = (
-            self.elements.copy(),
+            untracked(self.elements.copy()),
             self._array.copy(),
             self._head,
         )
@@ -407,7 +408,7 @@ class Collection:
                 self.put(name, element)
         # An element that was removed, or removed and added again, is not at its original position.
         if needs_reorder:
-            self.elements = dict(sorted(self.elements.items(), key=_by_version))
+            self.elements = untracked(dict(sorted(self.elements.items(), key=_by_version)))
         if is_bulk:
             self._rebuild_derived()
 

@@ -8,6 +8,8 @@ import sys
 import pytest
 
 from resplock.operations import Acquire
+from resplock.state.components.collections import Collection
+from resplock.state.components.records import Mode
 from resplock.state.containers.untracked import untracked
 from resplock.state.snapshots import TableSnapshot, restore
 from resplock.types import lock_name
@@ -34,6 +36,13 @@ def test_collection_does_not_visit_locks(owners: int, is_restored: bool) -> None
 
     # The bounded caches account for the rest.
     assert visited_with(30_000) - visited_with(10_000) < 5_000
+
+
+def test_collection_does_not_visit_elements() -> None:
+    created = Collection(Mode.HASH)
+    restored = Collection.from_contents(Mode.HASH, {}, [])
+    for each in (created, restored, created.copy()):
+        assert not gc.is_tracked(each.elements)
 
 
 def test_untracked_dict_frees_its_items() -> None:
