@@ -11,6 +11,7 @@ from structlog.testing import capture_logs
 
 from resplock.operations import User
 from resplock.server.clients import registry
+from resplock.state.users import Users
 from tests.unit.server.clients.acl_users import user_of
 from tests.unit.server.fakes import FakeServer, array, call, poll_gate
 
@@ -145,6 +146,60 @@ def test_node_without_stored_users_serves_until_it_learns_of_users(server: FakeS
     poll_gate(server)
     later = server.connect()
     assert str(call(server, later, "ACL WHOAMI")).startswith("NOAUTH")
+
+
+@pytest.mark.parametrize("is_caught_up", [False, True])
+def test_new_node_closes_only_logged_in_clients_when_default_changes(is_caught_up: bool) -> None:
+    server = FakeServer(requirepass="revoked")
+    server.engine.node.is_caught_up = is_caught_up
+    server.clients.startup_gate.start(has_users=False)
+    logged_in, was_reset, connected = server.connect(), server.connect(), server.connect()
+    assert call(server, logged_in, "AUTH revoked") == b"OK"
+    assert call(server, was_reset, "AUTH revoked") == b"OK"
+    assert call(server, was_reset, "RESET") == b"RESET"
+    server.engine.table.users.put(user_of("default on >new ~* +@all"), 5)
+    server.engine.on_users_changed()
+    server.loop.run()
+    assert (logged_in.open, was_reset.open, connected.open) == (False, False, True)
+    assert str(call(server, connected, "GET k")).startswith("NOAUTH")
+    assert str(call(server, connected, "AUTH revoked")).startswith("WRONGPASS")
+    assert call(server, connected, "AUTH new") == b"OK"
+
+
+def test_waiting_login_survives_snapshot_that_changes_default(server: FakeServer) -> None:
+    server.engine.table.users.put(user_of("default on >old ~* +@all"), 3)
+    server.engine.on_users_changed()
+    server.engine.node.is_caught_up = False
+    server.clients.startup_gate.start()
+    client = server.connect()
+    client.send(array(b"AUTH", b"new") + array(b"ACL", b"WHOAMI"))
+    server.engine.table.users = Users()
+    server.engine.table.users.restore([], 100)
+    server.engine.table.users.put(user_of("default on >new ~* +@all"), 100)
+    server.engine.on_users_changed()
+    server.engine.node.is_caught_up = True
+    poll_gate(server)
+    assert client.take() == [b"OK", b"default"]
+    assert client.open
+
+
+@pytest.mark.parametrize("is_caught_up", [False, True])
+def test_new_node_repeats_certificate_login_after_its_first_users(
+    monkeypatch: pytest.MonkeyPatch, is_caught_up: bool
+) -> None:
+    """is_caught_up: whether the node applies those users and the rest of the log in one turn."""
+    monkeypatch.setattr(registry, "common_name", lambda certificate: "u")
+    server = FakeServer(requirepass="secret", tls_auth_clients_user="cn")
+    server.engine.node.is_caught_up = False
+    server.clients.startup_gate.start(has_users=False)
+    client = server.connect()
+    server.engine.table.users.put(user_of("u on +@all ~*"), 5)
+    server.engine.node.is_caught_up = is_caught_up
+    server.engine.on_users_changed()
+    server.clients.startup_gate.on_users_applied()
+    server.engine.node.is_caught_up = True
+    poll_gate(server)
+    assert call(server, client, "ACL WHOAMI") == b"u"
 
 
 def test_client_of_caught_up_node_stays_when_first_user_is_created(server: FakeServer) -> None:
