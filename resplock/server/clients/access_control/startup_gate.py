@@ -134,16 +134,11 @@ class StartupGate:
         self._started_without_default = self._auth.is_default_undefined
 
     def on_users_applied(self) -> None:
-        """End a new node's unverified stage at its first users.
+        """Start to restrict clients if a new node meets its first users while it replays the log.
 
-        If the node is still replaying the log, restrict clients: the passwords of those users may have been
-        revoked long ago, further on in that log.
+        Their passwords may have been revoked long ago, further on in that log.
         """
-        if self._stage is not _Stage.UNVERIFIED:
-            return
-        if self._node.is_caught_up:
-            self._enter(_Stage.DONE)  # repeats the certificate logins that found no user
-        else:
+        if self._stage is _Stage.UNVERIFIED and not self._node.is_caught_up:
             self._auth.has_provisional_logins = True
             self._enter(_Stage.WAITING)
 

@@ -31,6 +31,11 @@ class Login:
         It never decreases, or a command could run after a later one was rejected, and get that reply.
         """
 
+    @property
+    def needs_password(self) -> bool:
+        """Whether the client has yet to log in, and has no certificate to do so."""
+        return not (self.authenticated or self.was_authenticated or self.certificate_name)
+
     def set_access(self, access: Access) -> None:
         """Switch to a user's permissions. `Connection.set_access` also updates what depends on them."""
         # A stuck node enforces the user changes in its log, and a new leader can truncate them.

@@ -33,7 +33,7 @@ from tests.unit.server.clients.admission_world import (
     max_commands,
 )
 from tests.unit.server.clients.all_commands import ALL_COMMANDS, NEEDS_REAL_SERVER
-from tests.unit.server.fakes import ask, poll_gate
+from tests.unit.server.fakes import ask, call, poll_gate
 
 PIPELINES = {
     "AUTH": "AUTH other x",
@@ -345,6 +345,17 @@ def test_rate_limit_allows_release_of_lock_that_follower_has_not_applied():
     world.engine.deliver([ops.Granted(7, 1_000)])
     world.client.send(encode_pipeline("LOCK.RELEASE held me"))
     assert [type(command) for _, command, _ in world.engine.waiting] == [ops.Release]
+
+
+@pytest.mark.parametrize("login", ["AUTH wrong", "AUTH ops p", "HELLO 2 AUTH ops p"])
+def test_logins_of_others_do_not_use_up_rate_limit_of_default(server, login):
+    admin, client = server.connect(), server.connect()
+    call(server, admin, "ACL SETUSER ops on >p +@all")
+    call(server, admin, "ACL SETUSER default >d max-commands=5")
+    assert call(server, client, "AUTH d") == b"OK"
+    for _ in range(20):
+        call(server, server.connect(), login)
+    assert call(server, client, "GET k") is None
 
 
 # --- Redis as the oracle -------------------------------------------------------------------------

@@ -183,23 +183,36 @@ def test_waiting_login_survives_snapshot_that_changes_default(server: FakeServer
     assert client.open
 
 
-@pytest.mark.parametrize("is_caught_up", [False, True])
-def test_new_node_repeats_certificate_login_after_its_first_users(
-    monkeypatch: pytest.MonkeyPatch, is_caught_up: bool
+@pytest.mark.parametrize(
+    ("is_caught_up", "changes_default"), [(False, False), (False, True), (True, True)]
+)
+@pytest.mark.parametrize(("requirepass", "line"), [("secret", "SELECT 3"), ("", "MULTI")])
+def test_new_node_closes_certificate_client_that_preceded_its_user(
+    monkeypatch: pytest.MonkeyPatch,
+    is_caught_up: bool,
+    changes_default: bool,
+    requirepass: str,
+    line: str,
 ) -> None:
-    """is_caught_up: whether the node applies those users and the rest of the log in one turn."""
+    """As its user, the client would write to database 0, or commit what it has queued as `default`."""
     monkeypatch.setattr(registry, "common_name", lambda certificate: "u")
-    server = FakeServer(requirepass="secret", tls_auth_clients_user="cn")
+    server = FakeServer(requirepass=requirepass, tls_auth_clients_user="cn")
     server.engine.node.is_caught_up = False
     server.clients.startup_gate.start(has_users=False)
     client = server.connect()
+    call(server, client, line)
     server.engine.table.users.put(user_of("u on +@all ~*"), 5)
+    if changes_default:
+        server.engine.table.users.put(user_of("default off"), 6)
     server.engine.node.is_caught_up = is_caught_up
     server.engine.on_users_changed()
     server.clients.startup_gate.on_users_applied()
+    server.loop.run()
+    assert not client.open
+    later = server.connect()
     server.engine.node.is_caught_up = True
     poll_gate(server)
-    assert call(server, client, "ACL WHOAMI") == b"u"
+    assert call(server, later, "ACL WHOAMI") == b"u"
 
 
 def test_client_of_caught_up_node_stays_when_first_user_is_created(server: FakeServer) -> None:
