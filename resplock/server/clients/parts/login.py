@@ -21,6 +21,8 @@ class Login:
         """Whether the user was deleted or replaced, so that its later changes no longer apply."""
         self.certificate_name = b""
         """The user that the client's certificate names, with `--tls-auth-clients-user`; otherwise empty."""
+        self.is_certificate_early = False
+        """Whether the node served the client before it had users to check the certificate against."""
         self.limit_message = ""
         """The error text if only `max-connections` kept the client from being authenticated as `default`."""
         self.access = access
@@ -33,7 +35,7 @@ class Login:
 
     @property
     def needs_password(self) -> bool:
-        """Whether the client has yet to log in, and has no certificate to do so."""
+        """Whether the client is not logged in, and has never presented a password or a certificate's name."""
         return not (self.authenticated or self.was_authenticated or self.certificate_name)
 
     def set_access(self, access: Access) -> None:

@@ -207,12 +207,30 @@ def test_new_node_closes_certificate_client_that_preceded_its_user(
     server.engine.node.is_caught_up = is_caught_up
     server.engine.on_users_changed()
     server.clients.startup_gate.on_users_applied()
-    server.loop.run()
-    assert not client.open
+    client.send(array(b"SET", b"k", b"v") + array(b"EXEC"))
     later = server.connect()
     server.engine.node.is_caught_up = True
     poll_gate(server)
+    server.settle()
+    assert not client.open
     assert call(server, later, "ACL WHOAMI") == b"u"
+    assert call(server, later, "GET k") is None
+
+
+def test_new_node_keeps_client_whose_certificate_names_no_user(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(registry, "common_name", lambda certificate: "unknown")
+    server = FakeServer(tls_auth_clients_user="cn")
+    server.engine.node.is_caught_up = False
+    server.clients.startup_gate.start(has_users=False)
+    client = server.connect()
+    server.engine.table.users.put(user_of("u on +@all ~*"), 5)
+    server.engine.on_users_changed()
+    server.clients.startup_gate.on_users_applied()
+    server.engine.node.is_caught_up = True
+    poll_gate(server)
+    assert call(server, client, "ACL WHOAMI") == b"default"
 
 
 def test_client_of_caught_up_node_stays_when_first_user_is_created(server: FakeServer) -> None:
