@@ -89,7 +89,8 @@ class Scenario:
         self._authority = CertificateAuthority(directory / "certificates")
         self._tls_port = ports.take()
         self._wires = ExitStack()
-        is_open = case.login is Login.ANONYMOUS and case.source is Source.SETTING
+        # `requirepass` applies despite `nopass`. But without it, an empty users file admits no operator.
+        is_open = case.login is Login.ANONYMOUS and case.source is not Source.FIRST_FILE
         self._requirepass = "" if is_open else "old" if case.user == "default" else "unknown"
 
     def run(self) -> list[str]:
@@ -224,6 +225,11 @@ class Scenario:
         if case.source in (Source.COMMANDS, Source.FIRST_FILE):
             self._set_user(cluster[leader], case.user, self._rules(is_revoked=False))
         cluster.wait_until_healthy()
+        if (
+            case.login is Login.ANONYMOUS
+        ):  # after a restart, only the revocation may reject the client
+            for node in cluster:
+                node.options = tuple(o for o in node.options if "requirepass" not in o)
 
     def _revoke(self, leader: ClusterNode) -> None:
         """Revoke access, and create the user `next` in the same or a later entry."""
