@@ -23,7 +23,8 @@ _STABLE = 8 * S
 _STALL = 9 * S
 _LEADER_LAG = 100 * MS
 """How much longer the leader's stall lasts, so that its followers have time to depose it."""
-_NETWORK_SYNC = 2 * MS
+_NETWORK_SYNC = 6 * MS
+"""Too slow for an inline sync, even that of a lone command."""
 _GRACE_AFTER_STALL = 2 * S
 _ROUNDS = 12
 """How many election timeouts and syncs it may take until a new leader commits."""

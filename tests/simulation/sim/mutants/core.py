@@ -837,8 +837,8 @@ def backoff_advice_is_nondeterministic(patch: Patch) -> None:
     real = LockTable.reject
     counts = iter(range(10**9))
 
-    def _refuse(self: LockTable, name: Any, lock: Any) -> Any:
-        held = real(self, name, lock)
+    def reject(*arguments: Any) -> Any:
+        held = real(*arguments)
         return replace(held, advice=replace(held.advice, retry_after_ms=next(counts)))
 
-    patch.setattr(LockTable, "reject", _refuse)
+    patch.setattr(LockTable, "reject", reject)
