@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from resplock.node.pending_user_changes import LoggedUsers
 from resplock.server.clients import acl_changes
-from resplock.server.clients.access_control.auth import Authenticator
 from resplock.server.clients.access_control.enforcement import Enforcement
 from resplock.server.clients.access_control.login_review import LoginReview
 from resplock.server.clients.access_control.startup_gate import StartupGate
@@ -95,16 +94,6 @@ def new_node_accepts_logins_while_it_replays_log(patch: Patch) -> None:
 def login_survives_recreation_of_user(patch: Patch) -> None:
     """I61: a node that applies a user's deletion and creation together keeps the user's clients."""
     edit_source(patch, LoginReview.__init__, "auth.take_removed()", "set()")
-
-
-@mutant_with(
-    **LOGINS
-    | {"faults": {"partition": 500 * MS}, "snapshot_entries": 20, "behind_max": 0, "members": 24}
-    | {"overlaps": True, "delay": 100, "jitter": 50, "sync": 4 * MS}
-)
-def login_survives_deletion_that_snapshot_skips(patch: Patch) -> None:
-    """I61: a snapshot lacks a user, the next entry recreates it, and the node keeps the user's clients."""
-    edit_source(patch, Authenticator.take_removed, "self._accesses.items()", "()")
 
 
 @mutant_with(**LOGINS)

@@ -414,7 +414,11 @@ def del_event_is_emitted_while_lock_is_shared(patch: Patch) -> None:
     patch.setattr(Store, "_emit_del_event", _tell_deletion)
 
 
-@mutant_with(**STRINGS | {"ends_per_entry": 1, "faults": {"pause": 1 * S}})
+@mutant_with(
+    **STRINGS
+    | {"ends_per_entry": 1, "faults": {"pause": 1 * S}, "servers": 1}
+    | {"keys": 8, "clients": 32, "wait_ms": (3_000, 8_000), "disturbs": 0.0}
+)
 def script_starts_before_overdue_expiries_of_its_keys(patch: Patch) -> None:
     """A script finds a key free, although an overdue expiry should have granted the key to a waiter."""
     patch.setattr(releases, "expire_overdue_together", lambda store, names, index: ())
