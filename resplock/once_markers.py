@@ -12,7 +12,8 @@ from collections.abc import Mapping
 from typing import Any, Final
 
 _INFIX: Final = ":once:"
-_INFIX_BYTES: Final = _INFIX.encode()
+MARKER_INFIX: Final = _INFIX.encode()
+"""What the key of every marker contains."""
 _FENCING_TOKEN: Final = re.compile(rb"0|[1-9][0-9]{0,18}")
 _CLOCK_TOKEN_MIN: Final = 10**15
 """Tokens that started at the clock are at least this high, unlike a process ID or a time in milliseconds."""
@@ -29,7 +30,7 @@ def is_marker(key: bytes, value: bytes, version: int, *, is_renewed: bool) -> bo
     A lock can have such a name too. But a marker is never renewed, and its value is the fencing token of the
     job's lock, which is lower than the marker's own `version`.
     """
-    if is_renewed or _INFIX_BYTES not in key:
+    if is_renewed or MARKER_INFIX not in key:
         return False
     if _FENCING_TOKEN.fullmatch(value) is None:
         return False
@@ -39,7 +40,7 @@ def is_marker(key: bytes, value: bytes, version: int, *, is_renewed: bool) -> bo
 
 def describes_marker(info: Mapping[str, Any]) -> bool:
     """Return whether the fields of a LOCK.GET reply, keyed by their names as text, describe a marker."""
-    if _INFIX_BYTES not in info["key"] or info["owner"] is None or "type" in info:
+    if MARKER_INFIX not in info["key"] or info["owner"] is None or "type" in info:
         return False
     if not info["expires_at"] or info["metadata"] or info["waiter_count"]:
         return False

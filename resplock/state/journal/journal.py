@@ -23,7 +23,7 @@ from typing import TYPE_CHECKING, Final, final
 from resplock import limits
 from resplock import operations as ops
 from resplock.key_patterns import pattern_hash
-from resplock.once_markers import is_marker
+from resplock.once_markers import MARKER_INFIX, is_marker
 from resplock.state.components.records import FREE_LOCK, Element, Hold, Lock, Mode, QueueEntry
 from resplock.state.journal.budgets import PatternDrops, PatternLimiter
 from resplock.state.journal.clients import may_share_pool
@@ -551,6 +551,9 @@ class Journal:
 
 def is_once_marker(name: LockName, hold: Hold, mode: Mode) -> bool:
     """Return whether a hold is the marker of `resplock run --once`, and so not a lock."""
+    # Every expiry gets here, and would take 10% longer with a call of `is_marker`, which is not compiled.
+    if name.find(MARKER_INFIX) < 0:
+        return False
     if mode is not Mode.EXCLUSIVE or not hold.deadline_ms or hold.metadata:
         return False
     is_renewed = hold.modified_at != hold.acquired_at
