@@ -225,9 +225,8 @@ class Scenario:
         if case.source in (Source.COMMANDS, Source.FIRST_FILE):
             self._set_user(cluster[leader], case.user, self._rules(is_revoked=False))
         cluster.wait_until_healthy()
-        if (
-            case.login is Login.ANONYMOUS
-        ):  # after a restart, only the revocation may reject the client
+        # After a restart, only the revocation may reject an anonymous client.
+        if case.login is Login.ANONYMOUS:
             for node in cluster:
                 node.options = tuple(o for o in node.options if "requirepass" not in o)
 

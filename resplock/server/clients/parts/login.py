@@ -21,8 +21,11 @@ class Login:
         """Whether the user was deleted or replaced, so that its later changes no longer apply."""
         self.certificate_name = b""
         """The user that the client's certificate names, with `--tls-auth-clients-user`; otherwise empty."""
-        self.is_certificate_early = False
-        """Whether the node served the client before it had users to check the certificate against."""
+        self.was_served_without_users = False
+        """Whether the node served the client before it had any users, and so must not log it in later.
+
+        Such a login would inherit what began as `default`, or follow a SELECT or MULTI that got NOAUTH.
+        """
         self.limit_message = ""
         """The error text if only `max-connections` kept the client from being authenticated as `default`."""
         self.access = access
@@ -35,7 +38,7 @@ class Login:
 
     @property
     def needs_password(self) -> bool:
-        """Whether the client is not logged in, and has never presented a password or a certificate's name."""
+        """Whether the client is not logged in, has never authenticated, and has no certificate name."""
         return not (self.authenticated or self.was_authenticated or self.certificate_name)
 
     def set_access(self, access: Access) -> None:

@@ -217,6 +217,23 @@ def test_new_node_closes_certificate_client_that_preceded_its_user(
     assert call(server, later, "GET k") is None
 
 
+@pytest.mark.parametrize("rules", ["default on nopass ~* +@all", "u on"])
+def test_new_node_closes_client_that_got_noauth_before_password_was_removed(rules: str) -> None:
+    """An anonymous login would let it write to database 0."""
+    server = FakeServer(requirepass="secret")
+    server.engine.node.is_caught_up = False
+    server.clients.startup_gate.start(has_users=False)
+    client = server.connect()
+    assert str(call(server, client, "SELECT 3")).startswith("NOAUTH")
+    server.clients.auth.set_password("")
+    server.engine.table.users.put(user_of(rules), 5)
+    server.engine.on_users_changed()
+    server.clients.startup_gate.on_users_applied()
+    server.engine.node.is_caught_up = True
+    poll_gate(server)
+    assert not client.open
+
+
 def test_new_node_keeps_client_whose_certificate_names_no_user(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
