@@ -8,8 +8,6 @@ server while the other is idle. The two runs form a pair, and their order altern
 figures vary with the machine and its load, so the report shows the median of the per-pair ratios.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import os

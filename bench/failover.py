@@ -15,8 +15,6 @@ With --priorities, the nodes get these leader priorities before each round, and 
 Each round then measures the loss of the preferred leader.
 """
 
-from __future__ import annotations
-
 import argparse
 import gc
 import json

@@ -13,8 +13,6 @@ load generator uses the official client. A system that is missing is reported as
 The results are written to docs/figures.json, from which bench.publish generates the tables and the chart.
 """
 
-from __future__ import annotations
-
 import argparse
 import datetime
 import gc

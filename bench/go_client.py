@@ -4,8 +4,6 @@ Both libraries run in one process (gobench/) against the same server, in pairs o
 alternates. The CPU time excludes the server. Each ratio is the median of the per-pair ratios.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import statistics

@@ -5,8 +5,6 @@ moved with `leader-priority`. Requires root, and Linux with TUN devices. `make b
 benchmark.
 """
 
-from __future__ import annotations
-
 import argparse
 import socket
 import statistics

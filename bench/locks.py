@@ -10,8 +10,6 @@ It then repeats that with a new client object for each lock, on one pool that th
 in FastAPI or Django. After the first, such a client must cost no extra round trip.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import statistics

@@ -5,8 +5,6 @@ usage: make bench-memory
 Each kind runs in its own process, which applies decoded log entries to a state machine. Linux only.
 """
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Time `resplock migrate` from Redis to a new three-node cluster and back, including its startup."""
 
-from __future__ import annotations
-
 import argparse
 import resource
 import statistics

@@ -6,8 +6,6 @@ bench.figures, bench.deployed and bench.endurance do this after they have measur
 `<!-- begin generated NAME -->` and `<!-- end generated NAME -->` is replaced.
 """
 
-from __future__ import annotations
-
 import statistics
 import sys
 from pathlib import Path

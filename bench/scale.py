@@ -9,8 +9,6 @@
 Requires the repository's .venv. `make bench-scale` runs this benchmark.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import signal

@@ -9,8 +9,6 @@ therefore an estimate, not a measurement: a node has one event loop, so a cluste
 busiest node uses a whole core. The estimate ignores the time that a node waits for its disk.
 """
 
-from __future__ import annotations
-
 import argparse
 import statistics
 import subprocess

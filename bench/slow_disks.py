@@ -4,8 +4,6 @@ Each scenario starts a new cluster with default settings. It then delays the syn
 or all nodes, and optionally kills the leader. The scenarios mostly wait, so several run concurrently.
 """
 
-from __future__ import annotations
-
 import argparse
 import itertools
 import statistics

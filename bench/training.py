@@ -6,8 +6,6 @@ A three-node cluster on the loopback interface serves the LOCK commands and the 
 Redisson, through the leader and through a follower. Each node writes its profile when it exits.
 """
 
-from __future__ import annotations
-
 import itertools
 import subprocess
 import sys

@@ -22,8 +22,6 @@ Absolute figures vary with the machine and its load, so they are compared with b
 just before and after.
 """
 
-from __future__ import annotations
-
 import argparse
 import itertools
 import statistics

@@ -15,8 +15,6 @@ Reads record the token too. Otherwise, a stale write could arrive between the ne
 write, before the counter has seen the higher token.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import sqlite3

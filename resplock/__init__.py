@@ -44,8 +44,6 @@ queue, node/blocking/waiters.py replies when the client's own node applies the e
 server/clients/messaging/lock_events.py publishes lock events to subscribers.
 """
 
-from __future__ import annotations
-
 from importlib import import_module
 from typing import TYPE_CHECKING, Any
 

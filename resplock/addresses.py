@@ -4,8 +4,6 @@ Pure. Clients connect to `port`, and other nodes to `peer_port`. A host is a nam
 addresses go in brackets: `[::1]:7379`.
 """
 
-from __future__ import annotations
-
 import ipaddress
 import re
 from collections import Counter

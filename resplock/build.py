@@ -3,8 +3,6 @@
 `scripts/build_hook.py` writes the commit to build.txt in a built package. A source tree has no such file.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from resplock import compiled

@@ -3,8 +3,6 @@
 Pure. Used by `resplock status` and the web console.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from typing import Any, TypeAlias
 

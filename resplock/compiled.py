@@ -9,8 +9,6 @@ Invariant: a process never mixes two compilations, or imports from an unfinished
 own directory, and the file `current` names the latest finished one.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 from collections.abc import Iterator, Sequence

@@ -5,8 +5,6 @@ text to `cli/options.py`. Precedence, from highest to lowest: flags, RESPLOCK_* 
 configuration file, defaults.
 """
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Collection
 from pathlib import Path

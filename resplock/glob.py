@@ -12,8 +12,6 @@ shift-and algorithm (Baeza-Yates and Gonnet, "A New Approach to Text Searching",
 of the text at most once.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import lru_cache
 

@@ -5,8 +5,6 @@ Pure. A key's *pattern* has `*` in place of each word with a digit. That misses 
 three words (`session:`), and their shape (`*:*`).
 """
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

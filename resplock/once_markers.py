@@ -5,8 +5,6 @@ so, because their replies in a transaction or script are a result of `apply`. Th
 jobs recognize markers with this module instead.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from typing import Any, Final

@@ -7,8 +7,6 @@ Each lookup has a daemon thread. The event loop's `getaddrinfo` uses a small poo
 each other, and which delays the exit of the process. Results are not cached, because a node can move.
 """
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import ipaddress

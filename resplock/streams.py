@@ -7,8 +7,6 @@ Invariants: lines are written in order, and a partially written line is complete
 Lines that cannot be written or do not fit in the queue are dropped and counted.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import queue

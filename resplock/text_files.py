@@ -1,7 +1,5 @@
 """Decode hand-written text files, which must be UTF-8."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from resplock.errors import ConfigError

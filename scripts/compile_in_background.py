@@ -13,8 +13,6 @@ There are three processes:
 Nothing here installs a package or runs make, which would update the venv.
 """
 
-from __future__ import annotations
-
 import os
 import select
 import signal

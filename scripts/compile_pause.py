@@ -13,8 +13,6 @@ There are two file locks, which the kernel releases however their holders exit:
 This module uses only the standard library, because it runs before the dependencies are installed.
 """
 
-from __future__ import annotations
-
 import fcntl
 import os
 import sys

@@ -7,8 +7,6 @@ profile. The result replaces the checkout's compiled build, like that of `compil
 extends. It takes several times as long, and needs GCC; another compiler produces the normal build.
 """
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 import sys

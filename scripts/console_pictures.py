@@ -6,8 +6,6 @@ The script starts three nodes, a console, and clients that contend for locks. It
 see tests/framework/browser.py.
 """
 
-from __future__ import annotations
-
 import random
 import secrets
 import sys

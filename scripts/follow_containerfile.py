@@ -10,8 +10,6 @@ Each stage becomes a directory in PLACE, numbered from 0. In the last stage, /st
 entry point with the arguments that it is given.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import re

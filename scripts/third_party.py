@@ -8,8 +8,6 @@ libraries that are linked into their wheels. deploy/licenses/embedded.toml lists
 bundled too, CONDA is the conda environment from which it was copied.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import sys

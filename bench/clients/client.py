@@ -1,7 +1,5 @@
 """A blocking RESP2 client for the benchmarks. Requires hiredis."""
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Iterable, Iterator
 from itertools import islice

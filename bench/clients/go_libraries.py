@@ -1,7 +1,5 @@
 """Build gobench/deployed, a load generator with the Go SDK and redsync, and construct its command lines."""
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Sequence
 

@@ -11,8 +11,6 @@ per node acquires and releases a new lock in a loop. The program runs until its 
                             address that the client lists first
 """
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import logging

@@ -5,8 +5,6 @@ Each connection has one request in flight: LOCK.ACQUIRE on a unique name, then L
 was granted. On a Redis server, the commands are SET NX PX and DEL.
 """
 
-from __future__ import annotations
-
 import itertools
 import selectors
 import time

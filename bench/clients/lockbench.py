@@ -1,7 +1,5 @@
 """Build the load generator, lockbench.c, construct its command lines, and parse its output."""
 
-from __future__ import annotations
-
 import itertools
 import json
 import os

@@ -9,8 +9,6 @@ due time. Otherwise, a 50 ms stall would appear as a single slow PING among thou
 usage: python -m bench.clients.probe PORT
 """
 
-from __future__ import annotations
-
 import gc
 import json
 import select

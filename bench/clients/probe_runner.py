@@ -1,7 +1,5 @@
 """Run the latency probe, `bench.clients.probe`, as a subprocess during a measurement."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Pub/Sub subscribers that read and discard all of their messages in a background thread."""
 
-from __future__ import annotations
-
 import os
 import selectors
 import threading

@@ -5,8 +5,6 @@ waiter, so handovers happen one at a time. All clients share one thread and one 
 times of a release, its reply and the next grant come from the same clock.
 """
 
-from __future__ import annotations
-
 import selectors
 import time
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """The entry point of `python -m bench.contention`. See the package's docstring."""
 
-from __future__ import annotations
-
 import argparse
 import statistics
 import sys

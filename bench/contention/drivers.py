@@ -4,8 +4,6 @@ Each takes the arguments ADDRESSES CA_FILE USER PASSWORD KEY WAITERS SECONDS. It
 them start acquires for SECONDS, and then prints a line with the fields of `Grant` for each acquire.
 """
 
-from __future__ import annotations
-
 import secrets
 import sys
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """Compute the figures of one run from its grants. Pure."""
 
-from __future__ import annotations
-
 from collections import Counter
 from itertools import pairwise
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """The driver for redis-py's Lock, with a thread for each waiter. `drivers` describes the interface."""
 
-from __future__ import annotations
-
 import sys
 import time
 from concurrent.futures import ThreadPoolExecutor

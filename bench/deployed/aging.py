@@ -1,7 +1,5 @@
 """Run load on the systems before they are measured, so that the results are those of the steady state."""
 
-from __future__ import annotations
-
 import time
 from collections import defaultdict
 from collections.abc import Callable

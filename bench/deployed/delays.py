@@ -1,7 +1,5 @@
 """Add the same delay to every sync of every system, and check that each run was subject to it."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterable
 from pathlib import Path

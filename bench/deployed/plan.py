@@ -1,7 +1,5 @@
 """What bench.deployed measures: the rows, the load points, and the length of the runs. No I/O."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """Format the results of bench.deployed, for the terminal and the docs. No I/O."""
 
-from __future__ import annotations
-
 import statistics
 from collections.abc import Callable
 

@@ -1,7 +1,5 @@
 """Start the systems on one disk, and run the workloads on them in turns."""
 
-from __future__ import annotations
-
 import argparse
 import itertools
 import tempfile

@@ -1,7 +1,5 @@
 """The command line of the endurance benchmark."""
 
-from __future__ import annotations
-
 import argparse
 import datetime
 import sys

@@ -1,7 +1,5 @@
 """Draw an endurance run as SVG: a line for each measurement, over the number of cycles."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from bench.endurance.timeline import PARTS, Timeline

@@ -1,7 +1,5 @@
 """Run the endurance load against a cluster, and sample the nodes after each interval."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import subprocess

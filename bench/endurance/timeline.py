@@ -1,7 +1,5 @@
 """The results of an endurance run, and their bounds."""
 
-from __future__ import annotations
-
 import statistics
 from collections.abc import Callable
 from pathlib import Path

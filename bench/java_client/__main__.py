@@ -1,7 +1,5 @@
 """The entry point of `python -m bench.java_client`. See the package's docstring."""
 
-from __future__ import annotations
-
 import argparse
 import statistics
 import subprocess

@@ -5,8 +5,6 @@ A full collection may not occur naturally for hours, so bench.scale forces one t
 usage: python -m bench.launchers.collecting serve ...
 """
 
-from __future__ import annotations
-
 import gc
 import signal
 

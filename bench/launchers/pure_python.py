@@ -3,8 +3,6 @@
 usage: python -m bench.launchers.pure_python serve ...
 """
 
-from __future__ import annotations
-
 from resplock import compiled
 
 compiled.use_pure_python()

@@ -7,8 +7,6 @@ superlinear step or cache misses. System time is mostly page faults. Wall time b
 spent waiting for the disk or for a core.
 """
 
-from __future__ import annotations
-
 import resource
 import time
 from collections.abc import Callable, Iterator

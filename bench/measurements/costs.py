@@ -3,8 +3,6 @@
 `bench.scale` runs these measurements. They are mostly independent of other load on the machine.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Iterator
 from functools import partial

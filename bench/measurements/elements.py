@@ -4,8 +4,6 @@ The server rejects some of these workloads for exceeding a limit. They are inclu
 the limit also takes time.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from functools import partial
 from typing import TypeAlias

@@ -5,8 +5,6 @@ pipeline     one client sends many LOCK.ENQUEUE commands before it reads a reply
 subscribers  many subscribers are notified of every acquire
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Iterator
 

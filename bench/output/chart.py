@@ -4,8 +4,6 @@ The chart follows the reader's color scheme. It has its own background, so it st
 whose theme differs from that scheme.
 """
 
-from __future__ import annotations
-
 import statistics
 from collections.abc import Iterator
 from html import escape

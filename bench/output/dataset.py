@@ -1,7 +1,5 @@
 """The results of bench.figures and bench.deployed, as stored in docs/. The docs are generated from them."""
 
-from __future__ import annotations
-
 import statistics
 from collections.abc import Callable
 from pathlib import Path

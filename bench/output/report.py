@@ -3,8 +3,6 @@
 This module does no I/O other than printing.
 """
 
-from __future__ import annotations
-
 import statistics
 from math import comb
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """Print benchmark results, one per line, and compare them with their bounds for `--check`."""
 
-from __future__ import annotations
-
 import argparse
 import json
 import sys

@@ -1,7 +1,5 @@
 """Format the runs of a `Dataset` as Markdown tables. This module does no I/O."""
 
-from __future__ import annotations
-
 import statistics
 import textwrap
 from collections.abc import Callable, Iterable

@@ -1,7 +1,5 @@
 """Helpers for benchmark output: progress display, `--check` failures, and percentiles."""
 
-from __future__ import annotations
-
 import math
 import sys
 from collections.abc import Sequence

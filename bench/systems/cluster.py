@@ -1,7 +1,5 @@
 """A local cluster for the benchmarks. Each node is a process with its own data directory."""
 
-from __future__ import annotations
-
 import signal
 import time
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """A local etcd cluster, and its load generator: etcdbench/, a Go program that uses the official client."""
 
-from __future__ import annotations
-
 import base64
 import http.client
 import itertools

@@ -1,7 +1,5 @@
 """Linux network namespaces. `slow_links` and `tests.framework.network` connect them in different ways."""
 
-from __future__ import annotations
-
 import subprocess
 
 

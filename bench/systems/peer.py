@@ -4,8 +4,6 @@ The server must already be running, and must support Redis's SET NX PX and DEL. 
 comparison, configure it to sync its log before it replies.
 """
 
-from __future__ import annotations
-
 import argparse
 import socket
 from typing import Self

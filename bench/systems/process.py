@@ -3,8 +3,6 @@
 This module is in `bench` because a benchmark must not import `tests`, which selects the pure-Python build.
 """
 
-from __future__ import annotations
-
 import subprocess
 import time
 from collections.abc import Callable, Mapping, Sequence

@@ -1,7 +1,5 @@
 """A local RedisRaft cluster, started from a redis-server binary and a module that the user provides."""
 
-from __future__ import annotations
-
 import time
 from pathlib import Path
 

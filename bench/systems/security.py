@@ -1,7 +1,5 @@
 """The certificates and the login of the benchmarks that run with TLS and a password."""
 
-from __future__ import annotations
-
 import hashlib
 import ssl
 from pathlib import Path

@@ -3,8 +3,6 @@
 Servers are stopped by process ID, even if a measurement fails.
 """
 
-from __future__ import annotations
-
 import os
 import platform
 import random

@@ -4,8 +4,6 @@ Each namespace has one TUN device. A thread in this process reads packets from e
 writes them to the destination's device after the delay. Requires Linux, root and `ip`.
 """
 
-from __future__ import annotations
-
 import ctypes
 import fcntl
 import heapq

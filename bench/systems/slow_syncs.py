@@ -1,7 +1,5 @@
 """Delay the disk syncs of any server, with slowsync.c."""
 
-from __future__ import annotations
-
 import mmap
 import os
 import time

@@ -1,7 +1,5 @@
 """The command line of bench.width."""
 
-from __future__ import annotations
-
 import argparse
 import datetime
 import fnmatch

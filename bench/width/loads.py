@@ -1,7 +1,5 @@
 """The loads: what resplock is sent, and what Redis and RedisRaft are sent for the same purpose."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from typing import NamedTuple

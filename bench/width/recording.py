@@ -4,8 +4,6 @@ A library runs twice. The arguments that differ between the runs are its owners,
 and become the placeholders of `replay`. Recordings are cached in build/width; delete one to record it again.
 """
 
-from __future__ import annotations
-
 import itertools
 import re
 import sys

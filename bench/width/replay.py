@@ -1,7 +1,5 @@
 """Describe what a connection sends and expects, and run that with the load generator, replay.c."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 from collections.abc import Sequence

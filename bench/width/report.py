@@ -1,7 +1,5 @@
 """The results of bench.width, and their tables. No I/O."""
 
-from __future__ import annotations
-
 import statistics
 from typing import NamedTuple
 

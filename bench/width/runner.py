@@ -1,7 +1,5 @@
 """Run one load on all systems, in turns."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

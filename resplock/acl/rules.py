@@ -7,8 +7,6 @@ that resplock does not implement have no effect. Valkey's `alldbs` is accepted, 
 rejected, because resplock cannot restrict a user to specific databases.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Sequence
 from hashlib import sha256

@@ -4,8 +4,6 @@ Pure. Lock libraries need `&*`, so channel patterns cannot keep one team from fo
 about another team's lock. Scripts are checked during `apply`, so a change here needs a feature level.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

@@ -4,8 +4,6 @@ Pure. Errors name a line and the position of a word, but never quote the file, b
 misplaced password.
 """
 
-from __future__ import annotations
-
 import contextlib
 import re
 from collections.abc import Sequence

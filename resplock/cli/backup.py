@@ -1,7 +1,5 @@
 """resplock backup: copy a snapshot of a running node to a file."""
 
-from __future__ import annotations
-
 import fcntl
 import itertools
 import os

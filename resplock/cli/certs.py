@@ -1,7 +1,5 @@
 """resplock certs: create a CA and certificates for trying out TLS."""
 
-from __future__ import annotations
-
 import sys
 from dataclasses import replace
 from pathlib import Path

@@ -4,8 +4,6 @@ Each node is a `resplock serve` that gets the full member list. Per-node setting
 passed as flags. Common settings are passed in the environment, to keep the password out of process lists.
 """
 
-from __future__ import annotations
-
 import asyncio
 import shlex
 import sys

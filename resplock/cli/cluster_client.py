@@ -7,8 +7,6 @@ Invariant: writes never pause for longer than requested, because each node times
 the pause is lifted earlier, even after an error or a signal.
 """
 
-from __future__ import annotations
-
 import signal
 import sys
 import time

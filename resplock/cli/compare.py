@@ -1,7 +1,5 @@
 """resplock compare: check whether the replicas of a cluster have diverged."""
 
-from __future__ import annotations
-
 import io
 import sys
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """resplock console: serve the web console for a cluster."""
 
-from __future__ import annotations
-
 import secrets
 import sys
 from collections.abc import Sequence

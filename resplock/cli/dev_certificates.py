@@ -1,7 +1,5 @@
 """Create a CA and certificates for trying out TLS. Production deployments should use their own CA."""
 
-from __future__ import annotations
-
 import datetime
 import ipaddress
 import os

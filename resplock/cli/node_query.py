@@ -1,7 +1,5 @@
 """Query a running node's status with redis-py."""
 
-from __future__ import annotations
-
 from contextlib import ExitStack
 from typing import cast
 

@@ -4,8 +4,6 @@ RAFT.REMOVE only requires that the remaining nodes have a quorum. This command i
 unattended scale-downs: the caller stops the removed nodes next, and may then restart the others.
 """
 
-from __future__ import annotations
-
 import sys
 import time
 from collections.abc import Collection, Sequence

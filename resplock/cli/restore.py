@@ -1,7 +1,5 @@
 """resplock restore: create a data directory from a snapshot or from another data directory."""
 
-from __future__ import annotations
-
 import sys
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """resplock serve: run one node in this process."""
 
-from __future__ import annotations
-
 import sys
 from typing import Any
 

@@ -4,8 +4,6 @@ As in flags and variables, keywords such as `yes` are case-insensitive, whitespa
 (except in passwords), and `~` in a path expands to the home directory.
 """
 
-from __future__ import annotations
-
 import re
 import tomllib
 import unicodedata

@@ -4,8 +4,6 @@ Pure. All snapshots store keys in the same order, so they are streamed side by s
 each in memory. Chunks that are identical on all nodes, as most are, are not compared record by record.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Any, TypeAlias

@@ -1,7 +1,5 @@
 """resplock status: show the cluster's nodes as a table or as JSON."""
 
-from __future__ import annotations
-
 import json
 import sys
 from collections.abc import Iterator, Sequence

@@ -4,8 +4,6 @@ Each child has its own session, so Ctrl-C reaches only this process, which then 
 the leader last. On Linux, the children also get SIGTERM if this process is killed.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import shlex

@@ -6,8 +6,6 @@ gives each job a new copy of the context, so context variables do not identify t
 the same at the entry and at the exit.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Iterator
 from inspect import CO_ASYNC_GENERATOR, CO_COROUTINE, CO_GENERATOR

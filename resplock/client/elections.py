@@ -1,7 +1,5 @@
 """Leader election: the candidate that holds a lock is the leader."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import AsyncIterator, Coroutine, Iterator
 from typing import Any, NamedTuple, Unpack

@@ -1,7 +1,5 @@
 """Lock, Semaphore, RWLock, MultiLock and their asyncio versions. The logic is in `lock_base`."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Coroutine, Sequence
 from functools import partial
 from types import TracebackType

@@ -16,8 +16,6 @@ hold; with a single shared hold, a caller that had lost the lock would release t
 - Holds belong to the process that acquired them. A forked child cannot see or affect its parent's holds.
 """
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import threading

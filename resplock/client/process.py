@@ -8,8 +8,6 @@ In a child, leaving an inherited `with` block does nothing, no `on_lost` callbac
 in progress raises LockError. An inherited `lost` flag becomes true at the deadline that it had at the fork.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Generator, Hashable
 from typing import Any

@@ -1,7 +1,5 @@
 """What the logic of a lock needs from threads or asyncio. The package `runtime` implements it for both."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Protocol
 

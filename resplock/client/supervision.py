@@ -7,8 +7,6 @@ Invariants:
 - A leaked lock is still renewed. Its work may continue, and stopping would allow two holders.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

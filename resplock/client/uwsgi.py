@@ -10,8 +10,6 @@ Before 2.0.27, uWSGI also keeps the GIL between requests, unless it is started w
 is then renewed only while the application runs. Its deadline still passes, so it is reported as lost.
 """
 
-from __future__ import annotations
-
 import logging
 import sys
 

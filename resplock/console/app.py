@@ -21,8 +21,6 @@ credentials. Logging out and breaking a lock also need the session's CSRF token;
 reverse proxy may add any path prefix. No address or header grants access, because a proxy can hide them all.
 """
 
-from __future__ import annotations
-
 import asyncio
 import secrets
 import time

@@ -4,8 +4,6 @@ Any node can serve the whole cluster, so a command is retried on another node if
 separate client with its own connections; see the package's invariant.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncGenerator
 from contextlib import aclosing

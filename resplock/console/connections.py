@@ -8,8 +8,6 @@ Invariant: a command runs only if its node accepts the user's password now. As i
 logged in after its password has changed or its user was turned off, so each command is preceded by AUTH.
 """
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from concurrent.futures import Future

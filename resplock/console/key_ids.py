@@ -3,8 +3,6 @@
 Pure.
 """
 
-from __future__ import annotations
-
 from urllib.parse import quote_from_bytes, unquote_to_bytes
 
 

@@ -1,7 +1,5 @@
 """Binds the console's port and runs its HTTP server."""
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Callable, Mapping
 from contextlib import suppress

@@ -3,8 +3,6 @@
 Pure, except for the client and the clock that are passed in.
 """
 
-from __future__ import annotations
-
 import heapq
 import re
 from collections.abc import Callable

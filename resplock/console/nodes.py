@@ -3,8 +3,6 @@
 Pure. All users share one instance, which contains only addresses and no lock data.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from typing import Any, NamedTuple
 

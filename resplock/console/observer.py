@@ -6,8 +6,6 @@ retrying, and so does one that hits an internal error, which it logs and shows o
 when the cluster rejects the credentials.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import time

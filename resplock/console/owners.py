@@ -6,8 +6,6 @@ secret. Only the history can tell the two apart, with one query for each key.
 Invariant: a masked owner is replaced only by the one that the history shows for the same hold.
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Sequence

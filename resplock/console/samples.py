@@ -3,8 +3,6 @@
 Pure. Invariant: at most SAMPLES_MAX samples are kept.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Mapping
 from itertools import dropwhile

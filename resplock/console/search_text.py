@@ -3,8 +3,6 @@
 Pure. Invariant: the text that `show` returns for a value finds that value.
 """
 
-from __future__ import annotations
-
 import re
 import shlex
 from collections.abc import Mapping

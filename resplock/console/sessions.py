@@ -7,8 +7,6 @@ Invariant: a session ends when the cluster rejects its credentials, after `SESSI
 or when it is the least recently used of more than `SESSIONS_MAX`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import secrets

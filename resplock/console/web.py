@@ -1,7 +1,5 @@
 """HTTP helpers: security headers, reverse proxy support, request parsing, and JSON responses."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from typing import Any

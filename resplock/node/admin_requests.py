@@ -4,8 +4,6 @@ Pure. Every request is idempotent, so a request with an unknown outcome is retri
 the change is committed, or a `CommandError` that says why the change was not made.
 """
 
-from __future__ import annotations
-
 from typing import TypeAlias
 
 import msgspec

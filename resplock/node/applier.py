@@ -4,8 +4,6 @@ Pure. `Node.advance` decides how many entries a turn applies. An expensive entry
 possibly over several turns. An internal error stops the applier until `Recovery` has repaired the state.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Generator, Sequence
 from typing import Final, NamedTuple, TypeAlias, final
 

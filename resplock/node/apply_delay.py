@@ -6,8 +6,6 @@ link or CPU cannot keep up, they learn of locks that have already expired, so it
 One entry at a time is timed, from when the leader reports it as committed.
 """
 
-from __future__ import annotations
-
 from typing import final
 
 from resplock.raft.core import RaftCore

@@ -3,8 +3,6 @@
 Pure. The runtime times the work, on the wall clock, so the rate also falls if the node is short of CPU time.
 """
 
-from __future__ import annotations
-
 from typing import Final, final
 
 _DECAY: Final = 7 / 8

@@ -3,8 +3,6 @@
 Pure.
 """
 
-from __future__ import annotations
-
 import enum
 from collections.abc import Iterator, Mapping, Sequence
 from types import MappingProxyType

@@ -8,8 +8,6 @@ snapshots. A member whose transfer takes longer than that could not keep up anyw
 bound is lower.
 """
 
-from __future__ import annotations
-
 from collections import deque
 
 from resplock import limits

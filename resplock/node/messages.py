@@ -8,8 +8,6 @@ The tags and the field order are the wire format. New fields are only appended, 
 the old behavior.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Annotated, TypeAlias
 

@@ -16,8 +16,6 @@ clients on the leader, and compare the throughput with and without the rule.
 The rules that stretch Raft's timeouts and avoid a slow node move no commands; see `cluster.disk_latency`.
 """
 
-from __future__ import annotations
-
 from typing import Final, final
 
 from resplock import limits

@@ -4,8 +4,6 @@ Pure. A restarted node has applied only its snapshot until a leader confirms the
 node applies nothing. `LoggedUsers` lets both authenticate clients with the users in their logs.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final, NamedTuple, final
 

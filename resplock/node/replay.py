@@ -4,8 +4,6 @@ Pure. A rebuild and a restore replay entries with `replay`. `Applier` leaves out
 same functions, so that every run of an entry has the same effect.
 """
 
-from __future__ import annotations
-
 from collections.abc import Generator, Sequence
 from typing import Final
 

@@ -3,8 +3,6 @@
 Pure.
 """
 
-from __future__ import annotations
-
 import msgspec
 
 from resplock import levels, limits

@@ -4,8 +4,6 @@ Pure. The runtime writes, reads and transfers the files, and reports each step h
 state of a received snapshot during a turn.
 """
 
-from __future__ import annotations
-
 from typing import final
 
 from resplock import limits

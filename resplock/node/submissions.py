@@ -5,8 +5,6 @@ failed acquire look like a grant. Many parts of a node must preserve that order.
 with its results, so that the connection can verify the order in one place.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Protocol, final
 

@@ -19,8 +19,6 @@ Invariants, each with a mutant in `tests/simulation/sim/mutants/turn.py`:
 - No reply is delivered before the ACL changes that the turn has applied are enforced.
 """
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from typing import Final, final
 

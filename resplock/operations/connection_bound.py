@@ -3,8 +3,6 @@
 Pure. This is a module of its own so that the compiled build can call it directly for every command.
 """
 
-from __future__ import annotations
-
 from typing import Final, cast
 
 from resplock.operations.locks import Acquire, AcquireAll, AcquireExtended

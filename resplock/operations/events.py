@@ -3,8 +3,6 @@
 Pure. These types are never stored.
 """
 
-from __future__ import annotations
-
 import msgspec
 
 from resplock.operations.common import ClientId

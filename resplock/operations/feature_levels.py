@@ -16,8 +16,6 @@ is missing. No leader serves below `levels.FLOOR`, so a declaration up to that l
 replay of a script depends on it.
 """
 
-from __future__ import annotations
-
 from functools import cache
 from typing import Any, Final, NamedTuple
 

@@ -3,8 +3,6 @@
 Pure. This is a module of its own, without structs, so that it can be compiled.
 """
 
-from __future__ import annotations
-
 from typing import Any, Final, get_args
 
 from resplock.operations.sorting import SortRo

@@ -4,8 +4,6 @@ Pure. An older release would store such a value, but its scripts could not read 
 up the memory that it reserves for releases.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

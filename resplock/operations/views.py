@@ -3,8 +3,6 @@
 Pure. See the package docstring for the encoding rules.
 """
 
-from __future__ import annotations
-
 from typing import TypeAlias
 
 import msgspec

@@ -3,8 +3,6 @@
 Pure. Time is counted in ticks; the runtime chooses their length.
 """
 
-from __future__ import annotations
-
 import msgspec
 
 from resplock.errors import ConfigError

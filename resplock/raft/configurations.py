@@ -7,8 +7,6 @@ feature level is a separate change, and so is recording that a removed ID is no 
 (`with_unlisted`).
 """
 
-from __future__ import annotations
-
 import enum
 from itertools import pairwise
 

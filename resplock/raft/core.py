@@ -14,8 +14,6 @@ Pure and deterministic: no sockets, disks, clocks or threads, and no randomness 
 The package docstring lists the modules that implement the protocol.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterable
 from typing import assert_never, final

@@ -29,8 +29,6 @@ is how a new server joins.
 A server that missed its own removal learns of it from the replies to its pre-vote requests.
 """
 
-from __future__ import annotations
-
 from resplock import limits
 from resplock.raft import replication, stale_disk
 from resplock.raft.entries import Member

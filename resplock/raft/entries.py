@@ -8,8 +8,6 @@ An entry is a batch of commands that were proposed together. Log indexes count c
 index is the last index of an entry.
 """
 
-from __future__ import annotations
-
 import enum
 from typing import NamedTuple
 

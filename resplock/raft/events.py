@@ -4,8 +4,6 @@ Pure. A state can begin and end between two polls, so the core records each tran
 queue holds the newest EVENTS_MAX of them; older ones are dropped if the runtime does not read it.
 """
 
-from __future__ import annotations
-
 import enum
 from typing import TypeAlias
 

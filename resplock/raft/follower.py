@@ -9,8 +9,6 @@ Pure. Invariants:
 - The commit index never advances beyond the verified prefix.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from resplock.raft import stale_disk

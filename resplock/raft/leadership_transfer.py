@@ -13,8 +13,6 @@ A delayed TimeoutNow can trigger an election after that, which is safe. However,
 promise in such an election, so the lease is disabled for the rest of the term.
 """
 
-from __future__ import annotations
-
 import enum
 
 from resplock.raft import elections, replication

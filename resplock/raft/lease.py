@@ -20,8 +20,6 @@ calling `ready`. A leadership transfer revokes the lease for the rest of the ter
 promise for the transferee.
 """
 
-from __future__ import annotations
-
 from collections import deque
 
 from resplock.types import TimestampMs

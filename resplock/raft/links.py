@@ -15,8 +15,6 @@ from the leader and ignore the pre-vote request. Leases disable early elections,
 election timeout.
 """
 
-from __future__ import annotations
-
 from resplock.raft import elections, replication
 from resplock.raft.replica import Replica
 from resplock.raft.roles import Role

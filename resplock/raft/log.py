@@ -22,8 +22,6 @@ A server that keeps up therefore never reads from disk: it replicates, commits a
 whose size in bytes is bounded.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from operator import attrgetter
 from typing import Final, final

@@ -3,8 +3,6 @@
 Pure. This is a wire format: add new fields only at the end, with a default that preserves the old behavior.
 """
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import msgspec

@@ -7,8 +7,6 @@ Invariant: `Membership.history` holds the configurations of the snapshot and of 
 oldest first. The last one is active.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import final
 

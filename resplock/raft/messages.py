@@ -11,8 +11,6 @@ The tags and the field order define the wire format. Add new fields only at the 
 preserves the old behavior.
 """
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import msgspec

@@ -14,8 +14,6 @@ in the leader's log. `match_index` never decreases, unless the peer has restarte
 acknowledged.
 """
 
-from __future__ import annotations
-
 import enum
 from collections import deque
 

@@ -3,8 +3,6 @@
 Pure. A rejected proposal is never appended to the log.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from resplock import limits

@@ -9,8 +9,6 @@ that index is applied.
 - Each read is either served or reported as lost, exactly once. A retried read joins a new round.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Sequence
 from typing import final

@@ -16,8 +16,6 @@ runtime calls `RaftCore.on_synced` and sends `send_after_persist`. Until then, t
 Readys, but none with `sync`. Their writes, and the messages that depend on them, wait for the next sync.
 """
 
-from __future__ import annotations
-
 from typing import final
 
 from resplock.raft.entries import Entry, HardState, SnapshotMeta

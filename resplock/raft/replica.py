@@ -8,8 +8,6 @@ take a `Replica`. All role and configuration changes go through this module. Inv
 - The active configuration is always the latest one in the log; `is_voter` and `progress` reflect it.
 """
 
-from __future__ import annotations
-
 import random
 from collections import deque
 from collections.abc import Iterable

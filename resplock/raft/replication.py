@@ -10,8 +10,6 @@ Invariants:
 - The leader counts toward the quorum only for entries that it has synced (`RaftLog.stable_index`).
 """
 
-from __future__ import annotations
-
 from resplock import limits
 from resplock.raft import stale_disk
 from resplock.raft.entries import Entry, noop

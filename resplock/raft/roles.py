@@ -13,8 +13,6 @@ Pure.
     LEARNER: a server that is neither a voter in the active configuration nor the leader
 """
 
-from __future__ import annotations
-
 import enum
 
 

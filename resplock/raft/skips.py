@@ -6,8 +6,6 @@ are appended, like configurations, but take effect only once they are committed.
 Invariant: `SkipTracker` holds the log's SKIP entries after the snapshot, oldest first.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import final
 

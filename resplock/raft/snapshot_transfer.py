@@ -14,8 +14,6 @@ the transfer resumes if the same file is offered again. The runtime reads, write
 files.
 """
 
-from __future__ import annotations
-
 import enum
 import zlib
 from typing import Annotated

@@ -7,8 +7,6 @@ snapshot covers only committed entries, so it is valid no matter which leader it
 faulty state machine: `resume_applying` handles that case, and keeps the log.
 """
 
-from __future__ import annotations
-
 from resplock.raft import replication
 from resplock.raft.entries import SnapshotMeta
 from resplock.raft.messages import AppendReply

@@ -31,8 +31,6 @@ also assumes that no leader from before the restore is still active, because a r
 election timeout. `spec/stale_disk.pml` models these rules and assumptions.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from resplock.raft.entries import Member

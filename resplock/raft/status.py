@@ -3,8 +3,6 @@
 Pure. Times are in ticks; the runtime converts them to milliseconds.
 """
 
-from __future__ import annotations
-
 import msgspec
 
 from resplock.raft.progress import PeerState, Progress

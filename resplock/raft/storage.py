@@ -4,8 +4,6 @@ Pure. The core never writes. Instead, it returns a `Ready` that specifies what t
 messages may be sent.
 """
 
-from __future__ import annotations
-
 from typing import Protocol
 
 from resplock.raft.entries import Entry, HardState, SnapshotMeta

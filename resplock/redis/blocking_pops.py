@@ -4,8 +4,6 @@ Pure. Shared by clients and scripts. Error messages match Redis exactly. The par
 `BlockingPop.client` unset; the connection fills it in.
 """
 
-from __future__ import annotations
-
 import re
 from decimal import ROUND_CEILING, Decimal
 from typing import Final, Literal

@@ -5,8 +5,6 @@ Pure. Shared by clients and scripts. Error messages match Redis exactly.
 Source: https://redis.io/docs/latest/commands
 """
 
-from __future__ import annotations
-
 from typing import Final, Literal
 
 from resplock import operations as ops

@@ -4,8 +4,6 @@ Pure. Scripts have no access to the command table, so this module duplicates its
 consistent.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

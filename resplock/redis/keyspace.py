@@ -4,8 +4,6 @@ Pure. Error messages match Redis exactly. Scripts cannot call these commands, be
 declare their keys.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from typing import Final

@@ -7,8 +7,6 @@ entry) are skipped without validation.
 Source: the comments in Redis's `listpack.c`, `ziplist.c` and `intset.c`.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from resplock.errors import CommandError

@@ -8,8 +8,6 @@ No library is used, because RDB libraries read only whole files, and few checksu
 Sources: https://rdb.fnordig.de/file_format.html and Redis's `rdb.c`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final
 

@@ -3,8 +3,6 @@
 Pure. Shared by clients and scripts.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from resplock.errors import LimitExceeded

@@ -6,8 +6,6 @@ RESTORE reads every plain or compact encoding of these types that Redis has writ
 Source: `rdbLoadObject` in Redis's `rdb.c`.
 """
 
-from __future__ import annotations
-
 import math
 import struct
 from collections.abc import Callable, Iterable

@@ -5,8 +5,6 @@ Pure. Shared by clients and scripts. Error messages match Redis exactly.
 Source: https://redis.io/docs/latest/commands/sort
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final, NamedTuple
 

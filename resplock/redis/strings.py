@@ -5,8 +5,6 @@ Pure. Shared by clients and scripts. Error messages match Redis exactly, because
 Sources: https://redis.io/docs/latest/commands; `DELIFEQ` is from Valkey, `DELEX` from Redis 8.4.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from decimal import ROUND_HALF_EVEN, Context, Decimal, DecimalException

@@ -7,8 +7,6 @@ The errors returned to scripts are part of the result of `apply`, so their text 
 releases.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 import msgspec

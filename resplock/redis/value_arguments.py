@@ -5,8 +5,6 @@ and set members are not values: like keys, they are indexed, sorted and matched 
 SETRANGE and RESTORE take none, because they copy or checksum the whole string.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from resplock.limits import SCRIPT_VALUES_MAX

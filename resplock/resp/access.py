@@ -1,7 +1,5 @@
 """The command catalog for ACL rules, and the keys and channels that a command accesses. Pure."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from resplock.acl.catalog import AclCommand, Catalog

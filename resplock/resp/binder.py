@@ -29,8 +29,6 @@ The generated source never contains client input. It is available as `Command.bi
 tracebacks. Errors are built by closures, off the hot path.
 """
 
-from __future__ import annotations
-
 import linecache
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager

@@ -4,8 +4,6 @@ Pure data. Clients pipeline these commands and ignore their errors, so rejecting
 accepting it; see `resplock.server.clients.admission`. WATCH and EXEC are absent because they need the log.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 SETTINGS: Final = frozenset(

@@ -3,8 +3,6 @@
 Pure. The positions are derived from the declared arguments.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import msgspec

@@ -4,8 +4,6 @@ Pure. Most of these texts come from `apply`, and so are replicated state, which 
 therefore recognized in the encoded reply, and explained only to the client.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

@@ -9,8 +9,6 @@ command that is not exactly in one of these forms:
     LOCK.RELEASE key owner VERSION version
 """
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from resplock import limits

@@ -34,8 +34,6 @@ The page uses a format that readers already know. Operations, ranges and flags a
 where mypy and editors can follow the names; see `command.py`.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping
 from functools import cached_property

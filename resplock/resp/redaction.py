@@ -1,7 +1,5 @@
 """Remove secrets from commands before they appear in MONITOR, SLOWLOG or the server log. Pure."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from resplock.resp.command import Command

@@ -20,8 +20,6 @@ head`, can disable the fast path but cannot produce a wrong result. Binders vali
 the other arguments, so arguments that were accepted once are valid with any key of a valid length.
 """
 
-from __future__ import annotations
-
 from itertools import repeat
 from typing import Any, Final, final
 

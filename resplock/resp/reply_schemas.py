@@ -5,8 +5,6 @@ command reference (`reference.py`) are generated from them, so each field's name
 once.
 """
 
-from __future__ import annotations
-
 from enum import StrEnum
 from typing import Any
 

@@ -14,8 +14,6 @@ Pure. `arguments.format_syntax` is the inverse. Errors name the command and the 
 the tests parse every command to surface these errors.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Any, NoReturn
 

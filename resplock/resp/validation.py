@@ -5,8 +5,6 @@ name the argument, the allowed values and the given value (quoted and truncated)
 exact messages.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import TypeAlias
 

@@ -1,7 +1,5 @@
 """Wrappers for the RESP types that have no Python equivalent, for `replies.encode`. Pure."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import msgspec

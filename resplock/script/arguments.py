@@ -3,8 +3,6 @@
 Pure. Indexes start at 0. A failed check raises BuiltinError.
 """
 
-from __future__ import annotations
-
 from typing import Final, TypeAlias
 
 from resplock.script.errors import BuiltinError

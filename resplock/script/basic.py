@@ -3,8 +3,6 @@
 Pure. Lua 5.1 manual, section 5.1.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from resplock.script import stdlib

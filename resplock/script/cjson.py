@@ -6,8 +6,6 @@ written in sorted order, and settings last only until the end of the script.
 Python's `json` cannot be metered, and has other rules for numbers, escapes and errors.
 """
 
-from __future__ import annotations
-
 import math
 import re
 from collections.abc import Callable

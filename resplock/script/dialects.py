@@ -8,8 +8,6 @@ Invariant: a newer dialect compiles every script that an older one does, to the 
 fingerprint that selects the same native script.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final, NamedTuple
 

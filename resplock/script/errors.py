@@ -10,8 +10,6 @@
 Pure. Error messages are part of a script's result, so they must never change between releases.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:

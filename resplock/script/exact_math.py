@@ -5,8 +5,6 @@ not true of `exp`, `log` and the trigonometric functions, which are therefore mi
 the sign of a NaN. Lua 5.1 manual, section 5.6.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable
 from typing import Final

@@ -3,8 +3,6 @@
 Pure. Scripts can list these tables, so they must not change once their feature level is released.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from resplock.script import basic, cjson, exact_math, patterns, stdlib, string_format

@@ -4,8 +4,6 @@ Pure. Two scripts have the same shape if they differ only in whitespace, comment
 parentheses, variable names, and the case of command names.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import fields, is_dataclass
 from functools import cache

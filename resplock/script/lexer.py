@@ -3,8 +3,6 @@
 Pure. Sources are bytes, because scripts can contain binary strings. Lua 5.1 manual, section 2.1.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from itertools import islice

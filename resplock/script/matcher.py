@@ -5,8 +5,6 @@ are those of ASCII. As in Lua, a pattern ends at a zero byte, and a malformed it
 matching reaches it. Lua 5.1 manual, section 5.4.1.
 """
 
-from __future__ import annotations
-
 import string
 from typing import Final, TypeAlias
 

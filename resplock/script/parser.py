@@ -6,8 +6,6 @@ No parsing library is used, because error messages must match Lua's own compiler
 limits must be enforced during parsing.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from typing import Final, NoReturn, TypeAlias
 

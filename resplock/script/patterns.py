@@ -3,8 +3,6 @@
 Pure. `matcher.py` parses and matches the patterns. Lua 5.1 manual, section 5.4.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from resplock import limits

@@ -7,8 +7,6 @@ values follow C99, annex F.9.4.4.
 Not compiled with mypyc, whose division of integers is not correctly rounded.
 """
 
-from __future__ import annotations
-
 import math
 from typing import Final
 

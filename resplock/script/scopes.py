@@ -4,8 +4,6 @@ Pure. A function's frame is a list with a slot for each of its variables. A vari
 uses is captured: its slot holds a cell that both functions share.
 """
 
-from __future__ import annotations
-
 from resplock.script.syntax import Local
 
 LOCALS_MAX = 200

@@ -3,8 +3,6 @@
 Pure. See "Script flags" in https://redis.io/docs/latest/develop/programmability/eval-intro.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

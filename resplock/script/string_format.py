@@ -4,8 +4,6 @@ Pure. Where C leaves a result open, such as for a number that does not fit into 
 Redis on x86-64 with glibc. A NaN is always written without a sign. Lua 5.1 manual, section 5.4.
 """
 
-from __future__ import annotations
-
 import math
 import re
 from typing import Final, NamedTuple

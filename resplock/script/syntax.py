@@ -4,8 +4,6 @@ Pure. A node's `height` is the number of levels below it, which is also the call
 `fingerprint.py` computes its digests from the names of these classes and from their fields.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from typing import TypeAlias
 

@@ -3,8 +3,6 @@
 I/O layer. `app` creates the service with the engine, and decides when it starts and stops.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from functools import partial

@@ -1,7 +1,5 @@
 """The process's monotonic clock and wall clock."""
 
-from __future__ import annotations
-
 import time
 from time import clock_gettime_ns
 from typing import Final

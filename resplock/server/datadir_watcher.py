@@ -11,8 +11,6 @@ The process keeps running: if a script has deleted the directories of all nodes,
 of the data, and `resplock backup` can still save it.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from pathlib import Path

@@ -11,8 +11,6 @@ An error that leaves the node's state partially updated exits the process. An er
 client or peer is logged and closes only that connection.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Sequence
 from contextlib import suppress

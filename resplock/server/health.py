@@ -4,8 +4,6 @@ I/O layer, but it performs no I/O. RAFT.HEALTH, RAFT.STATUS and `resplock status
 as soon as the node's ports are open, whatever the node is waiting for.
 """
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Callable
 from pathlib import Path

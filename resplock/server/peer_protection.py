@@ -12,8 +12,6 @@ and so can get every permission. With `--tls-cluster yes`, certificates replace 
 A port reopens only if clients need no password to be administrators, and `may_be_open`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import functools
 import importlib

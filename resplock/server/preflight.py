@@ -4,8 +4,6 @@ I/O layer. The check leaves the node's data unchanged, and can run while the nod
 themselves were already validated when they were read.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import random

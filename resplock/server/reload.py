@@ -3,8 +3,6 @@
 I/O layer. Supervisors and log rotation send SIGHUP, so it must not kill a node that holds locks.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

@@ -8,8 +8,6 @@ Invariant: the underlying state, including its totals, is never modified. Every 
 therefore overridden here, and its components are replaced with read-only views.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import Any, Final, cast
 

@@ -12,8 +12,6 @@ if it has a large value (see `operations.large_values`), which no earlier releas
 Invariant: this rule rejects no acquire, renewal or release that 0.11.0 would accept.
 """
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from resplock import limits

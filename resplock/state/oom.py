@@ -27,8 +27,6 @@ Invariants:
 - from RELEASE_0_6 on, no command adds more than limits.RELEASE_GROWTH_BYTES_MAX beyond the lower half.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any, Final
 

@@ -4,8 +4,6 @@ Pure. Queries read the applied state and never modify replicated data. `now_ms` 
 replicated clock, and is at least the state machine's clock. It is used only to compute remaining times.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, Final, get_args
 

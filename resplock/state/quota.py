@@ -11,8 +11,6 @@ Invariants:
 - an unlock may create one key more than it has room for, such as its result or a wake-up signal.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from resplock import operations as ops

@@ -3,8 +3,6 @@
 Pure and deterministic. `oom` and `quota` use this to recognize an unlock, which may exceed their limits.
 """
 
-from __future__ import annotations
-
 from resplock.state.components.collections import Collection, CollectionUndoLog
 from resplock.state.components.records import Element, Lock, Mode
 from resplock.state.store import Store

@@ -19,8 +19,6 @@ collections: hashes, sets, sorted sets and lists. A plain lock (`Lock.extra` is 
 without options, and no waiters. A deadline of 0 means never.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections import OrderedDict
 from collections.abc import Iterable, Sequence

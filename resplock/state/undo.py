@@ -11,8 +11,6 @@ Invariant: after `roll_back`, the state is identical to the state at the savepoi
 elements. The only exception is that newly cached scripts stay cached.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING, TypeAlias
 

@@ -9,8 +9,6 @@ Invariants:
 - the users that the committed file names exist, and only a file with a higher revision changes them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, Final
 

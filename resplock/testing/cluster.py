@@ -1,7 +1,5 @@
 """A throwaway cluster of real resplock processes on the loopback interface, with fault injection."""
 
-from __future__ import annotations
-
 import shutil
 import signal
 import socket

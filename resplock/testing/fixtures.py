@@ -3,8 +3,6 @@
 To opt in, add `pytest_plugins = ["resplock.testing.fixtures"]` to the top-level conftest.py.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

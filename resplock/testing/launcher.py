@@ -8,8 +8,6 @@ Invariant: however the test process exits, even by SIGKILL, the launcher kills t
 directory. It runs in its own session, so signals for the test's process group do not reach it.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import multiprocessing

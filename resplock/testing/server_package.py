@@ -1,7 +1,5 @@
 """Find the server: in this package, or else in `resplock-testing`, or else at RESPLOCK_BIN."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import sys

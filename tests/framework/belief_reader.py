@@ -8,8 +8,6 @@ RESP3. Commands that are not named here have no effect on beliefs, so a harness 
 transaction has done as the equivalent commands.
 """
 
-from __future__ import annotations
-
 from collections.abc import Hashable, Mapping, Sequence
 from functools import lru_cache
 from typing import Any, NamedTuple

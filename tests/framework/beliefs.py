@@ -15,8 +15,6 @@ of their times. A harness calls `Beliefs` with what an SDK told its application,
 replies to `belief_reader`, which does so for it.
 """
 
-from __future__ import annotations
-
 import enum
 import math
 from collections.abc import Callable, Hashable, Iterable

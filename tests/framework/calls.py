@@ -1,7 +1,5 @@
 """Generate random calls from a command's syntax, with random options and mostly valid values."""
 
-from __future__ import annotations
-
 import random
 import re
 from collections import deque

@@ -1,7 +1,5 @@
 """TLS certificates for tests: the ones that `resplock certs` creates, and custom ones."""
 
-from __future__ import annotations
-
 import atexit
 import datetime
 import functools

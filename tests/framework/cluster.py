@@ -4,8 +4,6 @@ The `wait_*` methods and `leader` poll RAFT.STATUS with a short timeout, because
 or partitioned.
 """
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """Run `resplock console` as a separate process."""
 
-from __future__ import annotations
-
 import re
 import select
 import signal

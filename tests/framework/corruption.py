@@ -1,7 +1,5 @@
 """Corrupt a node's log or state, as failing hardware would."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 

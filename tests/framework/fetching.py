@@ -1,7 +1,5 @@
 """Download libraries and programs into .tools/compat with their package managers, and cache them there."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 import shutil

@@ -9,8 +9,6 @@
 The report of a failed test includes the logs of its servers.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Start `resplock` processes through fork_server.py, which saves the import time."""
 
-from __future__ import annotations
-
 import atexit
 import functools
 import json

@@ -1,7 +1,5 @@
 """Query a server's HTTP metrics port, and evaluate an alert."""
 
-from __future__ import annotations
-
 import http.client
 import json
 import subprocess

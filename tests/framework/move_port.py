@@ -6,8 +6,6 @@ No setting does this for the peer port. The script does not import `tests`, so t
 build.
 """
 
-from __future__ import annotations
-
 import runpy
 import sys
 from typing import Any

@@ -4,8 +4,6 @@ Each suite has a `Registry` of the mutants that its checks must detect. A mutant
 process takes a `pytest.MonkeyPatch`, so that it can be undone. One that runs in a child takes no argument.
 """
 
-from __future__ import annotations
-
 import pkgutil
 import sys
 from collections.abc import Callable

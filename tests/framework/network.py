@@ -8,8 +8,6 @@ router that silently drops the packets from one node to another, so partitions c
 and root; `skip_reason` reports what is missing. Deleting the namespaces removes all links and rules.
 """
 
-from __future__ import annotations
-
 import ctypes
 import fcntl
 import os

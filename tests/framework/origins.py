@@ -1,7 +1,5 @@
 """The sources from which `fetching` gets a third-party library or program."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import NamedTuple
 

@@ -8,8 +8,6 @@ Retries hide an outage that is as short as a test's restart, but a real node can
 call `wait_for_grant` while a node is stopped, which detects a missing quorum regardless of timing.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from concurrent.futures import Executor, ThreadPoolExecutor
 from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress

@@ -8,8 +8,6 @@ A block is fenced or indented by four spaces. Its start determines its kind:
     anything else   other text, such as a configuration file
 """
 
-from __future__ import annotations
-
 import ast
 import re
 import shlex

@@ -5,8 +5,6 @@ link. The other connections of a link can overtake a delayed one, and bytes can 
 given the connection up.
 """
 
-from __future__ import annotations
-
 import random
 import socket
 import sys

@@ -1,7 +1,5 @@
 """A server that hits an internal error when it applies APPEND to a key whose name contains `poison`."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from functools import partial

@@ -1,7 +1,5 @@
 """Reserve TCP ports, so that a restarted server finds its port still free."""
 
-from __future__ import annotations
-
 import fcntl
 import os
 import random

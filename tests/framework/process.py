@@ -3,8 +3,6 @@
 Where possible, processes are forked from fork_server.py to save import time.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -3,8 +3,6 @@
 As on any TCP connection, nothing overtakes a delayed message, and a connection does not survive a lost one.
 """
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import re

@@ -1,7 +1,5 @@
 """Run redis-server, as the reference for differential tests and the control for fault campaigns."""
 
-from __future__ import annotations
-
 import contextlib
 import shlex
 import socket

@@ -1,7 +1,5 @@
 """Extract a release's source from the Git history."""
 
-from __future__ import annotations
-
 import subprocess
 from pathlib import Path
 

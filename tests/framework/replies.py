@@ -1,7 +1,5 @@
 """Parse replies with hiredis, as clients do, working around two of its pitfalls."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import hiredis

@@ -1,7 +1,5 @@
 """A cluster of real nodes whose disks can slow down or stall."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path

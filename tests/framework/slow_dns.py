@@ -1,7 +1,5 @@
 """Slow DNS lookups inside the test's process."""
 
-from __future__ import annotations
-
 import socket
 import time
 from typing import Any

@@ -1,7 +1,5 @@
 """A background load that repeats one command at a fixed rate."""
 
-from __future__ import annotations
-
 import threading
 import time
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Run an interactive program on a pseudo-terminal."""
 
-from __future__ import annotations
-
 import os
 import pty
 import re

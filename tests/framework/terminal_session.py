@@ -5,8 +5,6 @@ that also stands in for /tmp and /var. Servers and commands that end with `&` ru
 terminal closes. Requires Linux and root.
 """
 
-from __future__ import annotations
-
 import os
 import pty
 import re

@@ -1,7 +1,5 @@
 """The reader derives the beliefs that the docs entitle a client to."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Each belief oracle accepts what the docs allow, and rejects the nearest history that they forbid."""
 
-from __future__ import annotations
-
 from contextlib import AbstractContextManager
 
 import pytest

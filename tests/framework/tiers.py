@@ -9,8 +9,6 @@ its directory allows a selected tier. A tier marker must therefore be written in
 This module also runs without the server's dependencies, for `make python-versions`.
 """
 
-from __future__ import annotations
-
 import argparse
 import re
 from collections.abc import Iterable

@@ -6,8 +6,6 @@ test holds it shared. The `timing` tests are moved to the end, so that the other
 This module also runs without the server's dependencies, for `make python-versions`.
 """
 
-from __future__ import annotations
-
 import fcntl
 from collections.abc import Generator
 from pathlib import Path

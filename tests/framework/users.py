@@ -1,7 +1,5 @@
 """Give a server a users file, and check which logins it accepts."""
 
-from __future__ import annotations
-
 from hashlib import sha256
 from itertools import count
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Poll for a condition with a deadline. End-to-end tests wait in no other way."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 

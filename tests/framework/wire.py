@@ -2,8 +2,6 @@
 reports when the server closes the connection.
 """
 
-from __future__ import annotations
-
 import socket
 import ssl
 import struct

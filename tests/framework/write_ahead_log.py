@@ -1,7 +1,5 @@
 """Inspect and corrupt RocksDB's write-ahead log files."""
 
-from __future__ import annotations
-
 import re
 import struct
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Replies that fit no peer message delay no command, and leave the links between nodes open."""
 
-from __future__ import annotations
-
 from resplock import limits
 from tests.framework.cluster import Cluster
 

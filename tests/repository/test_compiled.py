@@ -1,7 +1,5 @@
 """The compiled build (`scripts/compile_modules.py`): when it is used, and that it matches pure Python."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

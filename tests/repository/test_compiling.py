@@ -1,7 +1,5 @@
 """`scripts/compile_modules.py` fixes or rejects what mypyc would compile incorrectly."""
 
-from __future__ import annotations
-
 import shutil
 import signal
 import subprocess

@@ -3,8 +3,6 @@
 tests/integration/operations/test_pages.py runs the examples.
 """
 
-from __future__ import annotations
-
 import re
 import subprocess
 from collections import Counter

@@ -1,7 +1,5 @@
 """Imports point one way, in the product and in the tests, and the pure packages stay pure."""
 
-from __future__ import annotations
-
 import ast
 import re
 import subprocess

@@ -1,7 +1,5 @@
 """Parsing addresses and cluster lists, deriving settings, and rejecting conflicts."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

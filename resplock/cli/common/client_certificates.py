@@ -4,8 +4,6 @@ Otherwise redis-py would report OpenSSL's error without the file name, and OpenS
 passphrase on every connection.
 """
 
-from __future__ import annotations
-
 import ssl
 from pathlib import Path
 

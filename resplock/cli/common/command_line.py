@@ -4,8 +4,6 @@ The rest stays as it was typed, unlike with a new process title, so `pkill -f` a
 This does nothing on a system without /proc, or in a Python that was built without ctypes.
 """
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

@@ -15,8 +15,6 @@ RESPLOCK_USER and RESPLOCK_PASSWORD are not sent to a redis:// URL, and administ
 URL in RESPLOCK_URL.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Import modules without the garbage collector's overhead."""
 
-from __future__ import annotations
-
 import gc
 from collections.abc import Iterator
 from contextlib import contextmanager

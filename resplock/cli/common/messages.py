@@ -3,8 +3,6 @@
 Invariant: a failure to write a message has no other effect. See `resplock.streams`.
 """
 
-from __future__ import annotations
-
 from functools import cache
 
 from resplock.streams import StandardStream, reserve_standard_fds

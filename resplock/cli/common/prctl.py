@@ -1,7 +1,5 @@
 """Linux prctl(2) calls. They are no-ops on other systems."""
 
-from __future__ import annotations
-
 import ctypes
 import signal
 import sys

@@ -5,8 +5,6 @@ may come from a flag, the environment or the configuration file, but they are mu
 processes options in any order, so each callback checks for the other option.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any

@@ -4,8 +4,6 @@ Every error about a value names its source. Service-link variables that Kubernet
 treated as settings.
 """
 
-from __future__ import annotations
-
 import os
 import re
 from typing import TYPE_CHECKING, Any

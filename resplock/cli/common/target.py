@@ -1,7 +1,5 @@
 """A node's address and connection settings, and the redis-py clients that are created from them."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace

@@ -3,8 +3,6 @@
 A number without a unit is in the option's own unit, such as milliseconds for --election-timeout-ms.
 """
 
-from __future__ import annotations
-
 import math
 import re
 from fractions import Fraction

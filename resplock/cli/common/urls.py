@@ -3,8 +3,6 @@
 Error messages never include a URL, because it may contain a password.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Sequence
 from pathlib import Path

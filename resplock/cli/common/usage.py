@@ -1,7 +1,5 @@
 """Help output and usage errors: sections in --help, the two meanings of `-h`, missing values, and typos."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from difflib import get_close_matches
 from typing import Any

@@ -3,8 +3,6 @@
 Invariant: bytes that a client chose reach the output only through `show`, `break_command` or `_to_json`.
 """
 
-from __future__ import annotations
-
 import codecs
 import re
 import shlex

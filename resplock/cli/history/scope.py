@@ -3,8 +3,6 @@
 These queries are optional. If one fails, its note is less specific, and the answer is unaffected.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 from contextlib import suppress

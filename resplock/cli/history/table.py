@@ -4,8 +4,6 @@ Invariants: no line is wider than the terminal, and the cells of a row are on on
 fit is shortened, and repeated in full below its row.
 """
 
-from __future__ import annotations
-
 import shlex
 import unicodedata
 from collections.abc import Iterator, Sequence

@@ -4,8 +4,6 @@ A typed time is a span as wide as its precision: `14:02` is that whole minute. A
 typed back in. A time without a day is the latest such time, or for --until, the first one after --since.
 """
 
-from __future__ import annotations
-
 import re
 from datetime import UTC, date, datetime, time, timedelta, timezone, tzinfo
 from typing import NamedTuple

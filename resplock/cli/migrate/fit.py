@@ -1,7 +1,5 @@
 """Check whether keys fit the target: their sizes, their memory, and the deadlines in their values."""
 
-from __future__ import annotations
-
 from resplock import limits
 from resplock.cli.migrate import writing
 from resplock.cli.migrate.keys import Key, Keys, Problems, now_ms

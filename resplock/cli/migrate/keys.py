@@ -3,8 +3,6 @@
 Expiry times are on this process's monotonic clock, so the wall clocks of the servers do not matter.
 """
 
-from __future__ import annotations
-
 import math
 import time
 from itertools import chain

@@ -8,8 +8,6 @@ That remains true only while no client writes to the source. The operator ensure
 client that writes during the run, but not an idle one.
 """
 
-from __future__ import annotations
-
 import time
 from collections import defaultdict
 from collections.abc import Iterable, Sequence

@@ -4,8 +4,6 @@ This reads a snapshot, as `resplock backup` does. No query reports a hold's DELA
 SCAN omits a lock that is in its lock-delay, which Redis would grant too early.
 """
 
-from __future__ import annotations
-
 import io
 import time
 from pathlib import Path

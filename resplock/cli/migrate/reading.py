@@ -1,7 +1,5 @@
 """Find and read a server's selected keys, with read-only commands."""
 
-from __future__ import annotations
-
 import math
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator

@@ -1,7 +1,5 @@
 """Check what a run omits, because a copy of the wrong keys succeeds, and then two clients hold one lock."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import closing
 from dataclasses import replace

@@ -6,8 +6,6 @@ and so does every key that `Selection.needs`, because such a key contains its lo
 Invariant: a filter may pass too many keys, but never omits a selected one.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 

@@ -3,8 +3,6 @@
 A lost connection ends the migration, because a new one might reach another server.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager

@@ -11,8 +11,6 @@ thread reads the notifications throughout the run.
 Source: https://redis.io/docs/latest/develop/reference/client-side-caching
 """
 
-from __future__ import annotations
-
 import threading
 from collections import Counter
 

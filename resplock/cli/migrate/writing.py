@@ -4,8 +4,6 @@ Invariants: one command creates a key together with its TTL, so an interruption 
 command overwrites a value or lowers a TTL.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable
 from itertools import chain

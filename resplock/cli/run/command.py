@@ -1,7 +1,5 @@
 """The options of `resplock run`. See `runner` for the guarantees."""
 
-from __future__ import annotations
-
 import math
 import sys
 from collections.abc import Callable, Sequence

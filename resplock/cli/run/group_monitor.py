@@ -8,8 +8,6 @@ The monitor has its own name and command line. Otherwise `pkill -f resplock` wou
 signal would never be forwarded. That requires Linux, so there is no monitor on other systems.
 """
 
-from __future__ import annotations
-
 import os
 import select
 import signal

@@ -12,8 +12,6 @@ If the guard is killed too, the kernel sends SIGTERM to the command. The parent-
 arrive while the guard lives, and orphan the command's descendants before the guard has seen them.
 """
 
-from __future__ import annotations
-
 import fcntl
 import math
 import mmap

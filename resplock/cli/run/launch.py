@@ -1,7 +1,5 @@
 """Start processes: helpers, and the command as a shell would, without the Python interpreter's own state."""
 
-from __future__ import annotations
-
 import ctypes
 import errno
 import gc

@@ -8,8 +8,6 @@ cannot be read, the command does not run, and the exit status is 125. SIGHUP oft
 not keep a running command's success from being recorded.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 import redis

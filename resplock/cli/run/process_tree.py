@@ -7,8 +7,6 @@ starts on the command's behalf (systemd-run, at, a container daemon) are not des
 Invariant: only this module waits for children, on the main thread.
 """
 
-from __future__ import annotations
-
 import fcntl
 import os
 import signal

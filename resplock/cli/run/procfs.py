@@ -1,7 +1,5 @@
 """Read process information from Linux's /proc. On other systems, no process is found."""
 
-from __future__ import annotations
-
 import os
 from collections import defaultdict
 from collections.abc import Callable

@@ -6,8 +6,6 @@ the group reach it. Only signals that did not reach it that way are forwarded; s
 Invariant: this process, which renews the lock, stops itself only while the whole process tree is stopped.
 """
 
-from __future__ import annotations
-
 import os
 import signal
 from collections.abc import Callable

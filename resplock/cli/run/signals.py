@@ -8,8 +8,6 @@ Invariant: no signal other than SIGKILL and SIGSTOP stops or kills this process,
 `take_default_action`.
 """
 
-from __future__ import annotations
-
 import os
 import signal
 import sys

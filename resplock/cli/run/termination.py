@@ -6,8 +6,6 @@ Halfway through the grace period, the original descendants get SIGTERM in any ca
 for a child runs no trap. Later ones are spared then, because they are probably part of the cleanup.
 """
 
-from __future__ import annotations
-
 import signal
 from collections.abc import Iterable, Sequence
 

@@ -1,7 +1,5 @@
 """Find the client for a `locked` call: applications often create theirs after their functions are defined."""
 
-from __future__ import annotations
-
 import inspect
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The `locked` decorator, which holds a lock during each call of a sync or async function."""
 
-from __future__ import annotations
-
 import asyncio
 import copy
 import inspect

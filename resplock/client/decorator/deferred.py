@@ -10,8 +10,6 @@ and a decorator that consumes the generator is safe. An `async def` may also ret
 an awaitable that has public methods, such as an ORM model.
 """
 
-from __future__ import annotations
-
 import asyncio
 import atexit
 import concurrent.futures

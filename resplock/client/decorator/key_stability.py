@@ -4,8 +4,6 @@ A check needs evidence in both the text and the value. The text alone would cond
 an address, and the value alone would condemn an object that has a set but does not print it.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import re
 from collections import OrderedDict

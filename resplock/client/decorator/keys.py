@@ -7,8 +7,6 @@ A route is one way in which the decorators below `locked` may pass the arguments
 `wrappers`.
 """
 
-from __future__ import annotations
-
 import re
 import string
 from collections.abc import Callable, Iterator, Mapping, Sequence

@@ -1,7 +1,5 @@
 """List the objects that a value refers to, without running any of the application's code."""
 
-from __future__ import annotations
-
 import gc
 from collections import deque
 from collections.abc import Iterable, Iterator

@@ -9,8 +9,6 @@ Only a direct call of the wrapped function with the wrapper's `*args` is underst
 assumed to pass its arguments on unchanged, and its route is marked as a guess.
 """
 
-from __future__ import annotations
-
 import dis
 import inspect
 from annotationlib import Format

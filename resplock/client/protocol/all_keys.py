@@ -4,8 +4,6 @@ The server has no multi-key form of these commands. On slow disks, a round trip 
 would take longer than its TTL.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import Any
 

@@ -4,8 +4,6 @@ Pure: see `effects`. A queue sends only commands that are safe to arrive at any 
 times. It is bounded, and its work runs in a daemon thread or a task, so it never keeps a process alive.
 """
 
-from __future__ import annotations
-
 import threading
 from collections import deque
 from collections.abc import Callable, Sequence

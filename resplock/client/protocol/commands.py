@@ -1,7 +1,5 @@
 """Build the LOCK.* commands for one key or several, and parse their replies. Pure."""
 
-from __future__ import annotations
-
 from typing import Any, NamedTuple
 
 from redis.exceptions import ConnectionError

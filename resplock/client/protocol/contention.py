@@ -4,8 +4,6 @@ The grant includes the number of waiters. LOCK.RENEW does not, so the monitor po
 of the renewals. It uses the connection for watches while that is open, so that it does not delay them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from resplock.client.protocol import logs

@@ -7,8 +7,6 @@ itself as a member. Behind NAT or a tunnel, an advertised address may lead to an
 grant a lock that another client holds.
 """
 
-from __future__ import annotations
-
 import math
 from typing import Any
 

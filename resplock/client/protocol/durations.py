@@ -1,7 +1,5 @@
 """Format durations for messages and tables."""
 
-from __future__ import annotations
-
 
 def format_duration(duration_ms: int) -> str:
     """Return a duration in at most two units, such as `250 ms`, `2.5 s` or `3 min 20 s`."""

@@ -6,8 +6,6 @@ classes therefore share all decisions, and tests drive the rules with a fake clo
 rule uses no socket, clock or thread directly, only its `Dependencies`.
 """
 
-from __future__ import annotations
-
 import math
 import random
 import time

@@ -12,8 +12,6 @@ A hold belongs to the process that acquired it. In a forked child it is not held
 it there, and its state never changes.
 """
 
-from __future__ import annotations
-
 import math
 import threading
 from collections.abc import Callable

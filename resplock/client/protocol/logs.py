@@ -1,7 +1,5 @@
 """Rate-limited warnings about errors that the client handles by itself. They never include credentials."""
 
-from __future__ import annotations
-
 import logging
 import math
 from collections.abc import Callable

@@ -7,8 +7,6 @@ Invariant: on every new connection, each hold is checked once after its owner is
 is missed. Errors here do not affect safety: renewals continue, and detect the loss later.
 """
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable
 from typing import Any

@@ -12,8 +12,6 @@ Invariants, among the locks of one client or, for a generated owner, of one proc
 - A hold's maximum hold time counts from the first grant of its token.
 """
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Sequence
 

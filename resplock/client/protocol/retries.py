@@ -4,8 +4,6 @@ Pure; randomness is injected. redis-py maps some error codes to exception classe
 the message.
 """
 
-from __future__ import annotations
-
 import math
 import random
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """The driver for asyncio. An open connection needs only callbacks, so no task outlives its handshake."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 import select

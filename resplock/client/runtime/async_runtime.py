@@ -3,8 +3,6 @@
 It mirrors `sync_runtime.py`, with tasks and event loop timers instead of threads.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Sequence
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """The callers of a session: the replies to one command, and queues in which callers take turns."""
 
-from __future__ import annotations
-
 from collections import deque
 from itertools import islice
 from typing import Any

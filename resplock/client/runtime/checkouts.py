@@ -1,7 +1,5 @@
 """Use a connection of the application's pool for a moment, without hanging if its node does."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from contextvars import copy_context
 from functools import partial

@@ -9,8 +9,6 @@ interpreter shutdown, where `release` raises RuntimeError. If a client gets a ne
 locks use that one, and a held lock is lost if it leads to another cluster.
 """
 
-from __future__ import annotations
-
 import asyncio
 import copy
 import os

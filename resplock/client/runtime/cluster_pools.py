@@ -1,7 +1,5 @@
 """Find the connection pool of a node of a RedisCluster."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import redis.asyncio

@@ -4,8 +4,6 @@ A client cannot tell a slow node from a hung one. After a timeout, callers conne
 slow connection stays open: its replies still count, and it is used again if it responds first.
 """
 
-from __future__ import annotations
-
 import math
 import threading
 import weakref

@@ -7,8 +7,6 @@ Callbacks see the context variables of the call that connects or, for a renewal,
 change to `connection_kwargs`, `pool.reset()` makes locks reconnect.
 """
 
-from __future__ import annotations
-
 import ipaddress
 import re
 import weakref

@@ -4,8 +4,6 @@ The code that uses a driver is written once, as coroutines. The sync driver bloc
 the sync runtime runs such a coroutine with a single `send`, and without an event loop.
 """
 
-from __future__ import annotations
-
 import inspect
 from collections.abc import Callable
 from typing import Any, Protocol

@@ -16,8 +16,6 @@ and greenlets, whenever gevent or eventlet patches.
 Exclude as little as possible: Python discards any exception that a signal handler raises while a fork waits.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """Detect the application's changes to the methods of redis-py's objects, and wrap those methods."""
 
-from __future__ import annotations
-
 import inspect
 import weakref
 from collections.abc import Callable

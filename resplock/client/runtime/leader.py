@@ -13,8 +13,6 @@ Invariants:
 - A move does not change the database or the user.
 """
 
-from __future__ import annotations
-
 import math
 import random
 from collections.abc import Generator

@@ -7,8 +7,6 @@ The name is set with HELLO, which unlike CLIENT SETNAME needs no permission. A n
 kept if the user may run CLIENT GETNAME.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import socket

@@ -6,8 +6,6 @@ waiting for redis-py to discover the new leader. Redirects are followed. Of seve
 addresses of one host name, the one that failed least recently is used.
 """
 
-from __future__ import annotations
-
 import itertools
 import weakref
 from collections.abc import Callable, Sequence

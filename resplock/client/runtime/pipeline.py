@@ -10,8 +10,6 @@ Invariants:
 - A push for a wait that has ended is ignored. It may repeat a grant that is in use.
 """
 
-from __future__ import annotations
-
 import math
 from collections import deque
 from collections.abc import Callable, Coroutine

@@ -19,8 +19,6 @@ follows the grant, and tests whether the pooled connection sees the lock. So it 
 another address, which an override may have taken from the pool of another cluster.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from functools import partial

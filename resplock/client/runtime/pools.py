@@ -1,7 +1,5 @@
 """The state of a pool's connections, which redis-py does not make public."""
 
-from __future__ import annotations
-
 import os
 from typing import Any
 

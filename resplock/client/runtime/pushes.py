@@ -1,7 +1,5 @@
 """Receive push messages: lost locks on the connection for waits, and events on a subscriber's own one."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable
 from typing import Any

@@ -1,7 +1,5 @@
 """Encode commands and parse replies, with or without hiredis. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

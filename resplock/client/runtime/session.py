@@ -4,8 +4,6 @@ Invariant: a command is written at most once per `Send`, and never after it was 
 hidden retry, the reply to the duplicate would be indistinguishable from a rejection.
 """
 
-from __future__ import annotations
-
 import math
 import threading
 from collections import Counter

@@ -8,8 +8,6 @@ Invariant: a caller that is interrupted while it owns the socket closes it. A si
 any two steps, and a lost byte would give later replies to the wrong commands.
 """
 
-from __future__ import annotations
-
 import _thread
 import atexit
 import importlib

@@ -7,8 +7,6 @@ release, and one per callback. A lock that is released within 500 ms needs no li
 As with asyncio, timers and background work inherit the context variables of the call that started them.
 """
 
-from __future__ import annotations
-
 import threading
 import time
 from collections.abc import Callable, Coroutine, Sequence

@@ -8,8 +8,6 @@ connect, read and write for it, and run the application's callbacks and log hand
 finalizers, which Python runs in any thread, a connection's `disconnect`, and logging if no thread can start.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Coroutine, Generator
 from contextvars import copy_context
 

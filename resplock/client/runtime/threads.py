@@ -10,8 +10,6 @@ waiting for the GIL at that moment, the worker can deadlock. In the master, thre
 are idle, and each call ends with `quiesce`.
 """
 
-from __future__ import annotations
-
 import _thread
 import heapq
 import itertools

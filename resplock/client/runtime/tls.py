@@ -4,8 +4,6 @@ Before version 8.2, redis-py builds a context for each connection, which loads a
 resumes sessions. asyncio cannot resume them either, so its connections share only the context.
 """
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import ssl

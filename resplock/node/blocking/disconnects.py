@@ -8,8 +8,6 @@ Reports about the items of blocking pops are submitted in the same way.
 A node that has exited or hangs cannot submit anything: `failure_detector` covers that case.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Sequence
 from typing import Final, final

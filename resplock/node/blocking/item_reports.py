@@ -23,8 +23,6 @@ Invariants:
 - an item is not reported as delivered before its connection has had the chance to return it.
 """
 
-from __future__ import annotations
-
 from itertools import islice
 from typing import final
 

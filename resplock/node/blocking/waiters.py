@@ -19,8 +19,6 @@ own clients, whichever node is the leader by then.
 Invariant: each `Blocked` operation gets exactly one reply, unless its client has disconnected.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import TypeAlias, final
 

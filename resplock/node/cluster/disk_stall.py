@@ -14,8 +14,6 @@ Invariant (I120): if a quorum of the other disks is healthy, a hung disk delays 
 process does. If all disks stall together, leadership stays where it is.
 """
 
-from __future__ import annotations
-
 from typing import final
 
 from resplock.node.cluster.disk_latency import DiskLatencies, expected_ms

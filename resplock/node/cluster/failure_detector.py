@@ -8,8 +8,6 @@ Invariant: a running process is not declared gone within that time of its last f
 leader's election. `connection_lease` relies on both.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import final
 

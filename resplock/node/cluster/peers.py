@@ -5,8 +5,6 @@ messages. A reply for a broken link is dropped: the peer learns from the broken 
 (`ReplyTimeout`), that the outcome of its request is unknown.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Sequence
 from typing import Final, final

@@ -3,8 +3,6 @@
 Pure. Each source sets and clears only its own reason, so the node is ready only once no source objects.
 """
 
-from __future__ import annotations
-
 import enum
 from typing import NamedTuple, final
 

@@ -7,8 +7,6 @@ The guard covers only divergence that a consistency check has found. A diverged 
 new leader, which therefore waits for one election timeout before it removes a voter.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import final
 

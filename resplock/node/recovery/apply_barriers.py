@@ -5,8 +5,6 @@ entry whose timestamp is at or after it, which is the same entry on every member
 such an entry gets logged.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final
 

@@ -3,8 +3,6 @@
 Pure. The package docstring describes the interface.
 """
 
-from __future__ import annotations
-
 from functools import partial
 from typing import final
 

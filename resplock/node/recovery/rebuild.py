@@ -3,8 +3,6 @@
 Pure. `StateRebuild` reconstructs the state from the last snapshot and the entries after it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Generator
 
 from resplock.node.replay import replay

@@ -18,8 +18,6 @@ Invariants:
   snapshot. So the node that proposed the entry keeps a correct one.
 """
 
-from __future__ import annotations
-
 from typing import final
 
 from resplock import levels

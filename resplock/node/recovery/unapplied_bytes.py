@@ -4,8 +4,6 @@ Pure. Only committed entries count, because they are never truncated. They are r
 counted as they arrive, so that the measure survives a restart and costs a healthy node nothing.
 """
 
-from __future__ import annotations
-
 from typing import final
 
 from resplock.raft.core import RaftCore

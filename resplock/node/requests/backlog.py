@@ -16,8 +16,6 @@ Pure. Invariants:
   of the leader in applying.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import Final, final
 

@@ -3,8 +3,6 @@
 Pure. The leader's role, the follower's role, the applier and recovery all work on these same queues.
 """
 
-from __future__ import annotations
-
 from typing import final
 
 from resplock.node.batches import Replies

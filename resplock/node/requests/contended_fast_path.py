@@ -20,8 +20,6 @@ A *share* is one client's consecutive commands in a batch, and is identified by 
 `Batch.clients`. A batch that a peer forwarded is a single share.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import final
 

@@ -15,8 +15,6 @@ Invariants: a logged command is never resubmitted, and no command is resubmitted
 same client that may have taken effect. The pipelined waits of a connection count as one client.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from typing import Final
 

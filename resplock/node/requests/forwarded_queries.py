@@ -8,8 +8,6 @@ of its queries have their results.
 Invariant: the outstanding queries of a connection are in one lane, so they are evaluated in order.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final, final
 

@@ -8,8 +8,6 @@ The prefix is a setting of the client's node, and `apply` must not depend on set
 commands before it proposes or forwards them, and every replica follows the flag.
 """
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from resplock.node.batches import Batch

@@ -19,8 +19,6 @@ Invariants:
   not; `forwarded_outcomes` preserves the order in that case.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from itertools import islice, takewhile
 from typing import Final, final

@@ -3,8 +3,6 @@
 Pure.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from resplock.operations import Busy, InDoubt, Loading, NoLeader, Result

@@ -7,8 +7,6 @@ estimates each reply from its own state. If a follower's state lags and its esti
 sends the excess queries back (`Node.link_congested`).
 """
 
-from __future__ import annotations
-
 from itertools import islice
 from typing import Any, Final, final
 

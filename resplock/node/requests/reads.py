@@ -8,8 +8,6 @@ seen a hold expire, it has expired for all clients.
 Invariant: each client gets its results in the order of its queries.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Iterable
 from typing import TypeAlias, final

@@ -3,8 +3,6 @@
 Pure. The leader replies to forwarded commands before the follower learns that they are committed.
 """
 
-from __future__ import annotations
-
 from typing import Final, final
 
 _REPLIES_MAX: Final = 256

@@ -4,8 +4,6 @@ Pure. From feature level RELEASE_0_4 on, a hold records its client. Only the nod
 knows the client, and that node may fail, so the identity must be logged.
 """
 
-from __future__ import annotations
-
 from resplock.node.batches import Batch, Client
 from resplock.node.cluster.peers import RemoteBatch
 from resplock.operations import Operation, Release, Senders

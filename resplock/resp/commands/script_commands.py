@@ -3,8 +3,6 @@
 Pure. Each script run is one log entry.
 """
 
-from __future__ import annotations
-
 from functools import partial
 
 from resplock import limits

@@ -3,8 +3,6 @@
 I/O layer. The command cannot be proposed, so a query checks whether the key exists.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

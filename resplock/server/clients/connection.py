@@ -16,8 +16,6 @@ A protocol error closes the connection after an error reply. An oversized comman
 like an unknown command.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Sequence
 from socket import socket

@@ -4,8 +4,6 @@ I/O layer. The `Scheduler` decides when a command runs, then calls `Dispatcher.d
 this module: the scheduler itself batches and proposes the commands in `binders`.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 from functools import partial

@@ -4,8 +4,6 @@ Each step scans one page of keys and deletes them, so every entry is quick to ap
 interleave. All keys that existed at the start are deleted; keys that are set during the flush may survive.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import Final
 

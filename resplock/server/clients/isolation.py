@@ -9,8 +9,6 @@ A node cannot tell its own isolation from an outage of the whole cluster, in whi
 handshakes. So it backs off: the later in the isolation a connection was opened, the longer it stays open.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from resplock.node import Node

@@ -12,8 +12,6 @@ kernel always assigns the lowest free number, so those remain for the node's fil
 connections are admitted, in a TLS handshake, or being rejected.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import errno

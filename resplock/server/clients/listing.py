@@ -3,8 +3,6 @@
 I/O layer; its only I/O is reading socket statistics from the kernel.
 """
 
-from __future__ import annotations
-
 from resplock.server.clients.connection import Connection
 from resplock.server.clients.registry_interface import Registry
 from resplock.server.clients.traffic import socket_byte_counts

@@ -1,7 +1,5 @@
 """CLIENT PAUSE: temporarily delays the commands of all of this node's clients."""
 
-from __future__ import annotations
-
 import asyncio
 import enum
 from collections.abc import Callable

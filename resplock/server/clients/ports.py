@@ -3,8 +3,6 @@
 I/O layer. As in Redis, --port 0 disables the plaintext port if --tls-port is set.
 """
 
-from __future__ import annotations
-
 from functools import partial
 
 from resplock.config import Settings

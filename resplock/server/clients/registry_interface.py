@@ -4,8 +4,6 @@
 `registry` and `connection`.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from typing import Protocol

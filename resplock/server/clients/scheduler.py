@@ -10,8 +10,6 @@ of command type (a query after outstanding operations, an operation after a quer
 either), the remaining commands wait until all outstanding ones have replies.
 """
 
-from __future__ import annotations
-
 from typing import Any, Final, final
 
 from resplock import limits

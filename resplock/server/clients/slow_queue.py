@@ -6,8 +6,6 @@ commands must not all land in one event loop iteration or one log entry. These c
 FIFO queue, while other commands proceed. Queries and LOCK.KEEPALIVE each have their own queue.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Sequence
 

@@ -9,8 +9,6 @@ isolated node may never learn of the next leader, so it guesses, as does a leade
 `with_guessed_owner`.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Collection, Mapping
 from typing import Protocol

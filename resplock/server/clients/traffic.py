@@ -3,8 +3,6 @@
 I/O layer. It reads the kernel's per-socket counters, so counting adds no cost to commands.
 """
 
-from __future__ import annotations
-
 import socket
 import struct
 from itertools import islice

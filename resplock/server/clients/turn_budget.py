@@ -6,8 +6,6 @@ work are deferred to later turns, in FIFO order. Clients with little work never 
 served in every turn.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable
 from math import inf

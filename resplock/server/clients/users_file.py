@@ -3,8 +3,6 @@
 I/O layer. `UsersFileState` compares it with the committed one. A missing or invalid file changes nothing.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

@@ -21,8 +21,6 @@ On slow disks, the window has further room; see `Pacing.write_window_room`.
 Invariant: while a connection waits, the node has unresolved commands, or `_admit` is scheduled.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Sized
 from time import monotonic

@@ -9,8 +9,6 @@ The file has no content that matters.
     <data directory>/ballast
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import threading

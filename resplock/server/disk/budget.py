@@ -19,8 +19,6 @@ coincides with the other peaks, the history shrinks, and `snapshot_job` deletes 
 `snapshot_job` keeps the log within its share while a snapshot is written, and handles a lack of space.
 """
 
-from __future__ import annotations
-
 import msgspec
 
 from resplock import limits

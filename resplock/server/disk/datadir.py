@@ -17,8 +17,6 @@ The UUID distinguishes a server from one that was started under the same ID afte
 directory without an identity is initialized only if nothing in it could be another node's data.
 """
 
-from __future__ import annotations
-
 import contextlib
 import fcntl
 import os

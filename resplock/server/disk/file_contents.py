@@ -1,7 +1,5 @@
 """The contents of the JSON files in `small_files`. Pure. Checksums depend on the order of the fields."""
 
-from __future__ import annotations
-
 import enum
 
 import msgspec

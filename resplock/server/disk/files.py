@@ -10,8 +10,6 @@ A check that fails is not evidence that a file is absent. `Path.exists`, `is_dir
 some errors, and more of them in each Python version, so the server uses `exists` and `find_files` instead.
 """
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import fcntl

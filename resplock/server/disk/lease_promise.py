@@ -7,8 +7,6 @@ therefore honor its old promise first.
 Invariant: before the node makes a promise, the file holds a duration that is at least as long.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from resplock.server.disk.small_files import PROMISE

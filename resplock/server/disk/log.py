@@ -33,8 +33,6 @@ any other file that the next start needs, it continues in memory only; see `miss
       snapshots/     (resplock.server.disk.snapshot_files)
 """
 
-from __future__ import annotations
-
 import bisect
 import contextlib
 import secrets

@@ -11,8 +11,6 @@ error for the operator. It applies these rules in order:
  4. The marked entry (see `vote_and_mark`) is in the log or covered by the snapshot.
 """
 
-from __future__ import annotations
-
 import contextlib
 import enum
 from collections.abc import Iterator

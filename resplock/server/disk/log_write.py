@@ -3,8 +3,6 @@
 I/O layer. The event loop collects the changes. `run` may then execute in another thread.
 """
 
-from __future__ import annotations
-
 from time import monotonic_ns
 from typing import final
 

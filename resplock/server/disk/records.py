@@ -22,8 +22,6 @@ that looks like a WAL record would be replayed as one. Entries are therefore scr
 substitution that is derived from a secret random salt (`Scrambler`).
 """
 
-from __future__ import annotations
-
 import hashlib
 from functools import lru_cache
 from typing import Final, NamedTuple

@@ -18,8 +18,6 @@ The design follows from these measurements (rocksdict 0.3.29, RocksDB 9.8, ext4)
   corruption, so the `wal` module checks for it.
 """
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import os

@@ -8,8 +8,6 @@ that, because every release has replaced them atomically. `copied` and `damage` 
 count whatever they contain.
 """
 
-from __future__ import annotations
-
 import re
 import stat
 import zlib

@@ -5,8 +5,6 @@ would fail in the same way. The file therefore stays open while it is being read
 keep at most one deleted snapshot on the disk.
 """
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 from typing import BinaryIO

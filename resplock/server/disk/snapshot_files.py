@@ -13,8 +13,6 @@ The durable format (numbers are big endian):
              | CRC32 of the trailer
 """
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import os

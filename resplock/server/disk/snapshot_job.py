@@ -13,8 +13,6 @@ Invariant: a started snapshot completes, is retried, or exits the process. A sil
 would let the log grow forever. The only exception is a deleted data directory; see `Log.missing`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import errno

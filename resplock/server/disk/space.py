@@ -3,8 +3,6 @@
 I/O layer, read-only.
 """
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

@@ -4,8 +4,6 @@ I/O layer. Only the thread that writes the log may call the methods. Unlike an e
 the sync before the caller continues: compiled code keeps the GIL, so the sync would start only after a turn.
 """
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable
 from queue import SimpleQueue

@@ -22,8 +22,6 @@ The mark is written through a memory mapping. A write() would dirty the file's i
 sync would then have to journal the inode too (measured: 15 of 130 us).
 """
 
-from __future__ import annotations
-
 import mmap
 import os
 import struct

@@ -17,8 +17,6 @@ never cross a block boundary. Numbers are little endian.
 The file number distinguishes current records from those left by an earlier use of the file.
 """
 
-from __future__ import annotations
-
 import re
 import struct
 from pathlib import Path

@@ -22,8 +22,6 @@ I/O layer. Each command has one handler. A test compares the handlers with the c
 Some commands cover the clients of all nodes; `fanout.py` fans them out to the other nodes.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from resplock.resp.binder import LocalCall

@@ -4,8 +4,6 @@ ACL SETUSER is a compare-and-swap: this node applies the rules to its copy of th
 complete new user. If another client has modified the user meanwhile, the change is recomputed and retried.
 """
 
-from __future__ import annotations
-
 import asyncio
 import secrets
 from collections.abc import Callable, Sequence

@@ -1,7 +1,5 @@
 """Handlers of CLIENT INFO, and of CLIENT LIST, CLIENT KILL and CLIENT UNBLOCK, which cover all nodes."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import Any, Final
 

@@ -4,8 +4,6 @@ The cluster appears as one shard. Its master, `view.owner`, is the leader or the
 None until there has been one.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from resplock.limits import LIST_COUNT_MAX, SLOTS

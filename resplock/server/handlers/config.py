@@ -1,7 +1,5 @@
 """Handlers of CONFIG, which reads this node's settings and changes those that are mutable at runtime."""
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """The server state that the handlers of local commands can access."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Coroutine, Mapping
 from dataclasses import dataclass, field

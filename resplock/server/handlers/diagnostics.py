@@ -1,7 +1,5 @@
 """Handlers of the diagnostic commands: MONITOR, SLOWLOG, LATENCY and DEBUG."""
 
-from __future__ import annotations
-
 import time
 from typing import Any
 

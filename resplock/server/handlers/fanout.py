@@ -6,8 +6,6 @@ clients cannot do anything either. So is a node whose response fits no message. 
 command covers only the local node's clients.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from functools import partial

@@ -4,8 +4,6 @@ I/O layer. The request to a peer is a `FanoutRequest` with the words `REQUEST` a
 carries the caller's key patterns. A release without a history cannot parse that, and responds with None.
 """
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any, Final
 

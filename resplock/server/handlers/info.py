@@ -7,8 +7,6 @@ Untracked values are omitted, because a 0 would be misleading: `keyspace_hits`, 
 Commandstats of writes and queries. Timing those commands would slow each of them down.
 """
 
-from __future__ import annotations
-
 import os
 import platform
 import resource

@@ -1,7 +1,5 @@
 """Handlers of MEMORY, and measurements of this process's memory use."""
 
-from __future__ import annotations
-
 import resource
 import sys
 from pathlib import Path

@@ -3,8 +3,6 @@
 Each channel or pattern gets its own confirmation, which CLIENT REPLY does not mute.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from itertools import chain
 from typing import Any

@@ -1,7 +1,5 @@
 """Handlers of the RAFT.* commands, which operators use to inspect and administer a node and its cluster."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from resplock import __version__, build, levels

@@ -3,8 +3,6 @@
 Both return the same count, because nodes sync entries to disk before acknowledging them.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from typing import Any

@@ -4,8 +4,6 @@
 constants.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from resplock.errors import CommandError

@@ -1,7 +1,5 @@
 """Handlers of the server commands: COMMAND, HELP, INFO, TIME, ROLE, MODULE and SHUTDOWN."""
 
-from __future__ import annotations
-
 import time
 from typing import Any
 

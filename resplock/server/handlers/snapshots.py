@@ -1,7 +1,5 @@
 """Handlers of the snapshot commands: RAFT.SNAPSHOT, RAFT.READ, SAVE, BGSAVE, BGREWRITEAOF and LASTSAVE."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable
 from functools import partial

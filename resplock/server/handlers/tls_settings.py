@@ -4,8 +4,6 @@ As in Redis, the parameters of one CONFIG SET are validated together, because a 
 with a new key. Every change reloads all TLS files, even if no path has changed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """Handlers of MULTI, DISCARD and UNWATCH, the transaction commands that need no log entry."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from resplock.resp.binder import LocalCall

@@ -3,8 +3,6 @@
 Pure. LOCK.GET cannot report this, because its reply in a transaction or script is a result of `apply`.
 """
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from resplock import limits

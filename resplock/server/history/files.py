@@ -4,8 +4,6 @@ I/O layer. `sqlite3` is an optional part of Python, so this module works without
 modules that need it only after `sqlite_problem` has returned None.
 """
 
-from __future__ import annotations
-
 from contextlib import closing
 from functools import cache
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A query's conditions on keys, owners and clients as SQL, so that no Python code runs for each row. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from itertools import groupby, takewhile
 from typing import Final

@@ -1,7 +1,5 @@
 """`History`: the lock history's part in a server's startup, polling and shutdown. I/O layer."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING

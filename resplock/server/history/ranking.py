@@ -5,8 +5,6 @@ they are over, so that a ranking adds up about 200 periods at most. `stale_rollu
 that have changed since their rollup; a ranking reads their parts instead.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final, NamedTuple
 

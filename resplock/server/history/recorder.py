@@ -3,8 +3,6 @@
 I/O layer. Everything here runs on the event loop, and takes time in proportion to the last second's records.
 """
 
-from __future__ import annotations
-
 import asyncio
 import heapq
 from collections import Counter

@@ -5,8 +5,6 @@ character; see `to_text`. The structs are a wire format and, except for `Query` 
 append fields, with defaults.
 """
 
-from __future__ import annotations
-
 from typing import Final, Literal
 
 import msgspec

@@ -5,8 +5,6 @@ the page is full or its time is up. It uses an index if few rows have the reques
 skips the zones that lie outside the time range.
 """
 
-from __future__ import annotations
-
 import sqlite3
 from time import monotonic
 from typing import Any, Final

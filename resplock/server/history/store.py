@@ -12,8 +12,6 @@ one Latin-1 character.
 Invariant: a transaction that deletes records, or advances the progress past missing ones, declares a gap.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import sqlite3

@@ -7,8 +7,6 @@ No error leaves this module. A batch that does not fit into the queue, or cannot
 corrupt file is replaced by an empty one. After any other error, the file is reopened for the next job.
 """
 
-from __future__ import annotations
-
 import sqlite3
 import threading
 from collections import Counter, deque

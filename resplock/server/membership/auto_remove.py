@@ -7,8 +7,6 @@ Invariant: a member is removed only if it is stopping or does not reply, and no 
 lists it. The lists of stopping nodes do not count, because Kubernetes no longer updates their files.
 """
 
-from __future__ import annotations
-
 from resplock.raft import configurations
 from resplock.raft.entries import Configuration
 from resplock.server.peers.handshake import JoinReport

@@ -19,8 +19,6 @@ Invariants:
 - A server that has lost data rejoins as a new server. Its new UUID is durable before the data is replaced.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import shlex

@@ -4,8 +4,6 @@ I/O layer. Under Kubernetes, old pods are not restarted before the new ones are 
 before the leader lists them. So a running node must be able to get a longer list, without a signal.
 """
 
-from __future__ import annotations
-
 import os
 import string
 from pathlib import Path

@@ -3,8 +3,6 @@
 I/O layer. `stop_guard` and `auto_remove` make the decisions.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 

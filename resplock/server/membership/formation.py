@@ -13,8 +13,6 @@ Invariants:
 - The ID names the feature level that all founders supported, so no leader serves below it.
 """
 
-from __future__ import annotations
-
 import hashlib
 import re
 from collections.abc import Mapping, Sequence

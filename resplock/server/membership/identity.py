@@ -3,8 +3,6 @@
 I/O layer. A server has its identity before it has loaded its node, so that peers can already probe it.
 """
 
-from __future__ import annotations
-
 import secrets
 from collections.abc import Callable
 

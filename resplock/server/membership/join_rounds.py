@@ -3,8 +3,6 @@
 I/O layer. `auto_join` makes the decisions.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Iterable
 

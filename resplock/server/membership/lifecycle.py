@@ -3,8 +3,6 @@
 I/O layer. It connects the pure rules of this package to the node, its peers and its data directory.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Callable, Iterator

@@ -16,8 +16,6 @@ with --alone. A claim by the cluster that --ignore-cluster names is dropped at s
 if that cluster still serves.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from pathlib import Path

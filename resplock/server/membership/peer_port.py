@@ -3,8 +3,6 @@
 I/O layer.
 """
 
-from __future__ import annotations
-
 import asyncio
 import socket
 

@@ -8,8 +8,6 @@ The `provenance` file is one line of JSON. It names the server that it applies t
 from the cluster file and the data, and then stored.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 

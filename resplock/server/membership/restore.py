@@ -17,8 +17,6 @@ Invariants:
 - The new cluster is at the newest feature level, whatever the level of the source.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import shutil

@@ -11,8 +11,6 @@ Invariant: a node stops only if a quorum of other voters serves, is not leaving 
 leader, or if waiting cannot help. These rules affect only availability: no lock depends on them.
 """
 
-from __future__ import annotations
-
 from itertools import combinations
 from typing import Final
 

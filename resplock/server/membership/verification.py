@@ -7,8 +7,6 @@ Invariant: a restored node serves, or changes its membership, only after all lis
 cluster at one instant. Only that ends a verification: a restart does not, whatever the members are by then.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 
 from resplock.addresses import ClusterNode

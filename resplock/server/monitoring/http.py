@@ -4,8 +4,6 @@ I/O layer. The port is unauthenticated, so request size, request duration and co
 limited.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from http import HTTPStatus

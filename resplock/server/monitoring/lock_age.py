@@ -5,8 +5,6 @@ with the number of keys. The duration of a pass does: about 80 seconds per milli
 two passes.
 """
 
-from __future__ import annotations
-
 import asyncio
 from typing import Final
 

@@ -8,8 +8,6 @@ restarted node omits them until it has caught up, because Prometheus treats a de
 other counters are per process.
 """
 
-from __future__ import annotations
-
 import platform
 import resource
 from collections.abc import Iterable, Iterator

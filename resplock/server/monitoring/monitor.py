@@ -4,8 +4,6 @@ I/O layer. The port is open from the beginning of startup until the process exit
 does not mistake a slow start for a dead process.
 """
 
-from __future__ import annotations
-
 from http import HTTPStatus
 
 from prometheus_client.exposition import CONTENT_TYPE_PLAIN_0_0_4, generate_latest

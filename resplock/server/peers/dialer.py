@@ -6,8 +6,6 @@ The process that replies at a member's address is that member. While it has a se
 the same UUID is rejected, because it may be a copy of the member's disk; see `check_newcomer`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Callable

@@ -4,8 +4,6 @@ Pure. A frame is a 4-byte big-endian length followed by a payload of at least on
 do not depend on how the bytes are split when they arrive.
 """
 
-from __future__ import annotations
-
 from resplock.raft.messages import PeerError
 
 PREFIX_BYTES = 4

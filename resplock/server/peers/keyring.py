@@ -7,8 +7,6 @@ A password only introduces a node. Members then remember (*pin*) each other's ow
 depend on any password. A revoked password can therefore be dropped immediately, even while a member is down.
 """
 
-from __future__ import annotations
-
 import hashlib
 import secrets
 import ssl

@@ -15,8 +15,6 @@ Any known name is accepted, because the holder of one node's certificate could a
 Invariant: no expected name ever comes from an unknown server.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator
 from typing import TYPE_CHECKING

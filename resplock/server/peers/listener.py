@@ -4,8 +4,6 @@ I/O layer. Unidentified connections are cheap: each can send one handshake, with
 Their number is limited too, and the oldest is closed when there are too many.
 """
 
-from __future__ import annotations
-
 import asyncio
 import errno
 from collections.abc import Callable

@@ -10,8 +10,6 @@ It trusts the passwords' keys, and the public keys of the members. A verifier st
 trusts, so two nodes connect if they share any password, or know each other. No secret is ever sent.
 """
 
-from __future__ import annotations
-
 import hashlib
 import ssl
 import tempfile

@@ -1,7 +1,5 @@
 """Rate-limited warnings about peers: at most one line per minute for each kind of problem and peer."""
 
-from __future__ import annotations
-
 from resplock.server.reporting.throttled_warnings import ThrottledWarnings
 
 

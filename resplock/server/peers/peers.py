@@ -11,8 +11,6 @@ Terms: a *session* is the pair of streams (`RAFT` and `COMMANDS`) that one side 
 connection that only exchanges handshakes. A *sweep* is the periodic check for timeouts.
 """
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import Callable, Iterable

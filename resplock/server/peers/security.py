@@ -16,8 +16,6 @@ sides can then name the cause, a node that has lost its settings learns that a c
 of an earlier cluster learns that its successor serves.
 """
 
-from __future__ import annotations
-
 import asyncio
 import ssl
 from collections.abc import Callable

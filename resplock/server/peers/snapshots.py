@@ -9,8 +9,6 @@ sends at most one snapshot to each peer at a time, and receives at most one. A t
 connection, but not after a restart: `incoming` is deleted at startup.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import shutil

@@ -5,8 +5,6 @@ the stream fails if a frame is too long, or if the peer leaves more than `PEER_U
 Whatever the failure, `on_lost` is called once, and never from inside `send` or `flush`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import ssl

@@ -14,8 +14,6 @@ an exit would stop the whole cluster. Applying an entry makes the node stuck ins
 query gets an error reply, and the lock history records a gap. All of them log the traceback.
 """
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import sys

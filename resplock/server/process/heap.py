@@ -14,8 +14,6 @@ Invariants:
   check is still reading a third.
 """
 
-from __future__ import annotations
-
 import gc
 import sys
 import threading

@@ -3,8 +3,6 @@
 I/O layer. See `resplock.state.oom` for the enforcement.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import resource

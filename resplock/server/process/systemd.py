@@ -1,7 +1,5 @@
 """Notify systemd, if it runs this process; see sd_notify(3). I/O layer."""
 
-from __future__ import annotations
-
 import os
 import socket
 

@@ -1,7 +1,5 @@
 """Helpers for asyncio that report failed tasks, and make calls in threads safe to cancel."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Callable

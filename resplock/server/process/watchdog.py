@@ -3,8 +3,6 @@
 The other nodes then elect a new leader, but this process must not keep its port and its clients forever.
 """
 
-from __future__ import annotations
-
 import os
 import threading
 

@@ -10,8 +10,6 @@ a restart in the middle of catching up, or while the peer that reported the stal
 contains the node's UUID, because it does not apply to a new server in the same directory.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Callable

@@ -3,8 +3,6 @@
 I/O layer; it only logs.
 """
 
-from __future__ import annotations
-
 import structlog
 
 from resplock.node.recovery import CheckResult, Recovery

@@ -6,8 +6,6 @@ value. The file is the only record of the old values, because the older snapshot
     <data directory>/differences/<unix time in ms>.jsonl
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import msgspec

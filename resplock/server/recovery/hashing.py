@@ -3,8 +3,6 @@
 I/O layer, but it uses only the event loop.
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Callable

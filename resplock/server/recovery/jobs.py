@@ -3,8 +3,6 @@
 I/O layer. The package docstring describes the interface.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 

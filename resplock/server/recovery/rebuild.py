@@ -4,8 +4,6 @@ I/O layer for `resplock.node.recovery.rebuild`. A thread loads the snapshot, and
 later entries in slices. The node does not restart, and continues to vote.
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Callable

@@ -5,8 +5,6 @@ values of the differing keys are saved. Afterward, the snapshots of the old stat
 restart cannot bring it back.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Callable, Coroutine

@@ -3,8 +3,6 @@
 Pure. As in Redis, identical denials within a minute of each other are merged into one entry.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from dataclasses import dataclass
 

@@ -4,8 +4,6 @@ I/O layer; it only logs. Audit lines are written at every log level. They contai
 and the command, with passwords redacted.
 """
 
-from __future__ import annotations
-
 from typing import Final, Protocol
 
 import structlog

@@ -3,8 +3,6 @@
 I/O layer; it only logs.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from typing import assert_never
 

@@ -4,8 +4,6 @@ Pure. Commands complete in the order in which they were added, so running totals
 event loop iteration has completed. One timestamp for each iteration that added commands is enough.
 """
 
-from __future__ import annotations
-
 from typing import final
 
 from resplock.server.reporting.histogram import DurationHistogram

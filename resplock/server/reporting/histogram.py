@@ -3,8 +3,6 @@
 Pure. The bucket boundaries are powers of two, in microseconds.
 """
 
-from __future__ import annotations
-
 from typing import Final, final
 
 _BITS_MAX: Final = 64

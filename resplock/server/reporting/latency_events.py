@@ -3,8 +3,6 @@
 Pure. Each event keeps its latest samples, at most one per second, with that second's highest latency.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from typing import NamedTuple
 

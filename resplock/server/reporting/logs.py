@@ -4,8 +4,6 @@ I/O layer. Logging never blocks or raises (see `streams`), so the code after a l
 number of dropped lines is logged as soon as the stream is writable again.
 """
 
-from __future__ import annotations
-
 import atexit
 import json
 import logging

@@ -3,8 +3,6 @@
 I/O layer; it only logs. A sync is reported when it has ended.
 """
 
-from __future__ import annotations
-
 from resplock.server.reporting.throttled_warnings import ThrottledWarnings
 
 

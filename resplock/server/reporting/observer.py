@@ -8,8 +8,6 @@ To add no per-command cost to replicated commands, it measures only two things:
   counts the others.
 """
 
-from __future__ import annotations
-
 import time
 from collections import Counter
 from collections.abc import Sequence

@@ -3,8 +3,6 @@
 Pure. As in Redis, the number of arguments and the length of each argument are truncated.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Sequence
 

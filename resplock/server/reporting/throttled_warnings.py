@@ -4,8 +4,6 @@ I/O layer. Suppressed occurrences are counted, and the next line includes the co
 after the last occurrence, so it also reports that occurrence's age.
 """
 
-from __future__ import annotations
-
 import structlog
 
 from resplock import limits

@@ -6,8 +6,6 @@ arguments nor an error message that a script raised itself, because they may be 
 Of a key, it contains only the pattern.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

@@ -4,8 +4,6 @@ Pure. The ssl module exposes these fields only for a peer's certificate. For loc
 parses the DER encoding itself (RFC 5280, section 4.1).
 """
 
-from __future__ import annotations
-
 import ipaddress
 import re
 import ssl

@@ -3,8 +3,6 @@
 I/O layer. Error messages start with the offending flag. `pem_files` produces the errors about file contents.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import ssl

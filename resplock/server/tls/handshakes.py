@@ -17,8 +17,6 @@ So the throttle:
 A handshake times out after `limits.TLS_HANDSHAKE_S_MAX`. If too many are pending, the oldest is closed.
 """
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 from collections import deque

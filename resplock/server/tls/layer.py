@@ -10,8 +10,6 @@ other connections to serve in the same iteration of the event loop.
 See RFC 8446 (TLS 1.3) and RFC 5246 (TLS 1.2).
 """
 
-from __future__ import annotations
-
 import asyncio
 import select
 import ssl

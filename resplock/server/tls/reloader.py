@@ -7,8 +7,6 @@ The files are polled for changes, because most certificate renewal tools send no
 Invariant: a certificate that peers and clients accept is never replaced by one that they would reject.
 """
 
-from __future__ import annotations
-
 import asyncio
 
 import structlog

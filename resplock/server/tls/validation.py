@@ -5,8 +5,6 @@ verifies the certificate as peers and clients would. OpenSSL thus checks the key
 validity period.
 """
 
-from __future__ import annotations
-
 import ssl
 from collections.abc import Sequence
 

@@ -4,8 +4,6 @@ Pure and deterministic: it uses only integers and a bounded map that is stored i
 upper bound, so the mean hold time is a better predictor of when a lock becomes free.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Iterable
 from typing import Final

@@ -9,8 +9,6 @@ Invariants (`check` verifies the indexes):
 - an item that was popped for a client stays in `deliveries` until the client's node reports the outcome.
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict
 
 import msgspec

@@ -13,8 +13,6 @@ Invariants:
   scans or copies such a "long" list.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left, insort
 from collections.abc import Iterator, Sequence
 from typing import Final, TypeAlias

@@ -3,8 +3,6 @@
 Pure.
 """
 
-from __future__ import annotations
-
 
 def earlier_deadline(one_ms: int, other_ms: int) -> int:
     """Return the earlier of two deadlines, where 0 means never."""

@@ -14,8 +14,6 @@ Invariants (verified by `HoldIndex.check`):
 - the end times, the owner index and the counts agree with the holds.
 """
 
-from __future__ import annotations
-
 from binascii import crc32
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterable, Iterator, Sequence

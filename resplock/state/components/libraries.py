@@ -5,8 +5,6 @@ sources. Function names are unique across libraries. As in Redis, function names
 library names are case-sensitive.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 
 from resplock import limits

@@ -3,8 +3,6 @@
 Pure. These functions are separate from `records`, because a module that defines a struct is not compiled.
 """
 
-from __future__ import annotations
-
 from array import array
 from collections.abc import Sequence
 

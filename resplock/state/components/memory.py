@@ -15,8 +15,6 @@ replicas, in both builds, and after a snapshot restore (verified by `LockTable.c
 RELEASE_0_5 on, `apply` depends on it, so changing an overhead needs a new level.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Final, final
 
 from resplock import limits

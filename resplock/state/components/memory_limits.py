@@ -1,7 +1,5 @@
 """The record of the replicated memory limits. See `memory` for the estimate that they are compared with."""
 
-from __future__ import annotations
-
 from typing import Final
 
 import msgspec

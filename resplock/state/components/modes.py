@@ -4,8 +4,6 @@ Pure. This is a module of its own so that it is compiled. Compiled code then loa
 `Mode.HASH` directly, instead of looking it up in the class for each use.
 """
 
-from __future__ import annotations
-
 import enum
 
 from resplock.operations import AcquireOptions

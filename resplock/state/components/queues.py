@@ -14,8 +14,6 @@ Invariants (verified by `check`):
 - the indexes by owner, by REQUEST ID, by client and by deadline agree with the waiters.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left, insort
 from collections.abc import Iterator, Sequence
 from typing import Any

@@ -3,8 +3,6 @@
 Pure and derived: the samples are not stored in snapshots, and start empty after a restore.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from typing import final
 

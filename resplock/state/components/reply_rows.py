@@ -7,8 +7,6 @@ are arrays (see `containers.rows`). `hash` only places rows in an index, and no 
 A *user* of the cache is an owner or a connection.
 """
 
-from __future__ import annotations
-
 from array import array
 from collections.abc import Callable, Iterator
 from typing import Any, Final, final

@@ -11,8 +11,6 @@ Invariant: a script is never evicted while its account has less than 1/(2n) of e
 the new script, where n is the number of accounts.
 """
 
-from __future__ import annotations
-
 from itertools import islice
 from typing import Final
 

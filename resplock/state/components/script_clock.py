@@ -7,8 +7,6 @@ ms per limits.CLOCK_SLEW_INTERVAL_MS, as NTP does. It reverts to Unix time once 
 such a deadline.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from resplock import limits

@@ -11,8 +11,6 @@ Invariant (verified by `check`): every slot with more than LARGE_SLOT_THRESHOLD 
 index contains exactly the names of its slot.
 """
 
-from __future__ import annotations
-
 from array import array
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterator

@@ -10,8 +10,6 @@ Invariant: `oldest_reclaimable` depends only on the records, so it is equal on a
 parked is not, because a snapshot restore starts with none.
 """
 
-from __future__ import annotations
-
 from typing import Final, final
 
 from resplock.limits import INTEGER_MAX

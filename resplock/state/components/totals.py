@@ -4,8 +4,6 @@ Pure and replicated. Every command updates a counter, and the compiled build upd
 much faster than one of a msgspec struct. Snapshots and savepoints store a `TotalsRecord`.
 """
 
-from __future__ import annotations
-
 from typing import final
 
 from msgspec.structs import asdict

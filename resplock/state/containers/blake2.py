@@ -6,8 +6,6 @@ algorithm in FIPS mode. CPython's own module, which `hashlib` uses everywhere el
 `usedforsecurity=False` there.
 """
 
-from __future__ import annotations
-
 from _blake2 import blake2b
 
 

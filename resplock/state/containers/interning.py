@@ -3,8 +3,6 @@
 Pure. It affects only memory use: without it, a million locks with a thousand owners use 25% more memory.
 """
 
-from __future__ import annotations
-
 from typing import Any, Final, final
 
 DEFAULT_CAPACITY = 4096

@@ -5,8 +5,6 @@ use more memory than the lock itself. A single member is therefore stored direct
 the keys of a dict.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, KeysView
 from typing import Any, Protocol, TypeAlias
 

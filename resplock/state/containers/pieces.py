@@ -1,7 +1,5 @@
 """Work in pieces: a generator that yields wherever its caller may pause. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Generator
 from typing import cast
 

@@ -4,8 +4,6 @@ Pure and derived. A dict or an OrderedDict needs about 130 bytes for each key, a
 are numbered from 1, and 0 means none. The numbers are local to a replica, so no result may depend on them.
 """
 
-from __future__ import annotations
-
 from array import array
 from collections.abc import Iterator
 from typing import Any, Final, TypeAlias, final

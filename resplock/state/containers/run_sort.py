@@ -1,7 +1,5 @@
 """A merge sort in short steps, because sorting a million names at once blocks for a second. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from heapq import merge
 

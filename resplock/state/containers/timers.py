@@ -16,8 +16,6 @@ Invariants:
 - `_nonempty_buckets` is the number of nonempty buckets.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from heapq import heapify, heappop, heappush
 from typing import Final, final

@@ -6,8 +6,6 @@ dict, which takes 170 ms for a million locks. CPython tracks all dicts from 3.14
 An untracked dict and its items are still freed by reference counting, but a cycle through it would leak.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final
 

@@ -6,8 +6,6 @@ its closest known ancestor, so keys such as `session:alice` use up the budget of
 Invariant: every dropped record is covered by a gap that the next `PatternDrops.collect` declares.
 """
 
-from __future__ import annotations
-
 from typing import Final, final
 
 from resplock.key_patterns import ancestors_of, pattern_hash, pattern_of

@@ -4,8 +4,6 @@ Pure. The arguments are senders, from `operations.pack_sender`: the user, the cl
 separated by NUL bytes. A sender is empty if the log does not record it.
 """
 
-from __future__ import annotations
-
 
 def service_of(sender: bytes) -> bytes:
     """Return what a service's connections share: the user and the client name, or else the host."""

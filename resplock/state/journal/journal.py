@@ -13,8 +13,6 @@ Invariants:
 
 # ruff: noqa: BLE001 (see the invariants)
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from functools import partial
 from itertools import islice

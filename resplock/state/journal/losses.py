@@ -5,8 +5,6 @@ Pure. Lookups take constant time, however many holds a lock has lost.
 Invariant: a hold that is forgotten within `WATCHED_MS` of its end is covered by a gap.
 """
 
-from __future__ import annotations
-
 from typing import Final, final
 
 from resplock.key_patterns import in_fair_order, pattern_hash

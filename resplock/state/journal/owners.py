@@ -5,8 +5,6 @@ LOCK commands have recently named. If in doubt, an owner counts as opaque, and t
 hides it from patterns, so the journal declares a gap for it: see `KnownOwners.unknown_through`.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Final, final
 
 from resplock.state.components.records import Hold, Lock, Mode

@@ -1,7 +1,5 @@
 """The records that the journal hands to the recorder. Pure. Times are Unix milliseconds."""
 
-from __future__ import annotations
-
 from typing import Final
 
 import msgspec

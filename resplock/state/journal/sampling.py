@@ -5,8 +5,6 @@ Pure. Rates follow the replicated clock. Dropping a record allocates nothing.
 Invariant: every dropped record is covered by a gap that the next `GapLog.take` returns.
 """
 
-from __future__ import annotations
-
 from typing import Final, final
 
 from resplock.state.journal.records import Gap

@@ -8,8 +8,6 @@ without a log entry. Attempts with the same key and token are one wait, and the 
 charged to the holder that rejected the first. A single rejected attempt is not a wait.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Final, final
 
 from resplock.state.components.records import FREE_LOCK, Lock, Mode, QueueEntry

@@ -1,7 +1,5 @@
 """Lock rules of earlier releases. Pure."""
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from resplock.operations import Granted

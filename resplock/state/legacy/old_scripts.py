@@ -1,7 +1,5 @@
 """EVAL and FCALL as in 0.1.0: there is no rollback, and commands cost no steps. Pure."""
 
-from __future__ import annotations
-
 from resplock import limits
 from resplock import operations as ops
 from resplock.script import Dialect, Library, Program, Reply

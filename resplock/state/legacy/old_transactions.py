@@ -1,7 +1,5 @@
 """EXEC as in 0.1.0, without rollback. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final
 

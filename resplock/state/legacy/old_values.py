@@ -1,7 +1,5 @@
 """The limit on the string values that a script writes, as in 0.11.0. Pure."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from resplock.errors import LimitExceeded

@@ -12,8 +12,6 @@ times out every waiter whose deadline is now or earlier. A waiter's `ticket` is 
 that is blocked on it, or 0 if none is, as after LOCK.ENQUEUE.
 """
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from resplock import limits

@@ -7,8 +7,6 @@ Invariant: from feature level RELEASE_0_7 on, no such operation changes a hold o
 user may not write.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import Final
 

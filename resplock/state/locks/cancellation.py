@@ -20,8 +20,6 @@ Invariants:
 times out every waiter whose deadline is now or earlier.
 """
 
-from __future__ import annotations
-
 from binascii import crc32
 from typing import Final
 

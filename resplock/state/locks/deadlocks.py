@@ -16,8 +16,6 @@ A waiter is blocked if its `ticket` is not 0. `limit` is a semaphore's number of
 locks.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Iterator
 

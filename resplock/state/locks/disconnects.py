@@ -9,8 +9,6 @@ released. A hold or waiter that is tied to several connections only loses the cl
 times out every waiter whose deadline is now or earlier.
 """
 
-from __future__ import annotations
-
 from collections.abc import Generator, Iterable
 
 from msgspec.structs import replace

@@ -8,8 +8,6 @@ A hold's terms are its options, such as the lock-delay and the reentrancy count;
 hashes, sets, sorted sets and lists.
 """
 
-from __future__ import annotations
-
 from binascii import crc32
 from typing import Final
 

@@ -14,8 +14,6 @@ The last argument of `promote` is an exclusive bound, so `clock_ms + 1` first ti
 deadline is now or earlier.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Generator, Iterable
 

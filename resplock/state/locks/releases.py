@@ -15,8 +15,6 @@ times out every waiter whose deadline is now or earlier. An expiry passes its ow
 waiter that was still waiting at that time gets the lock.
 """
 
-from __future__ import annotations
-
 from collections.abc import Generator, Sequence
 
 from msgspec.structs import replace

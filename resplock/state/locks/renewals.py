@@ -4,8 +4,6 @@ Pure. A renewal can arrive late. Once a hold has been renewed with SEQUENCE, a r
 superseded: it can extend the hold, but not shorten it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Generator
 
 from msgspec.structs import replace

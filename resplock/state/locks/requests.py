@@ -6,8 +6,6 @@ queued has none yet; `handoffs` caches it when the wait ends. `cancellation` can
 The first copy of a command is executed by `LockTable`, without its ID, so that it can take the fast paths.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Final
 
 from msgspec.structs import replace

@@ -26,8 +26,6 @@ Invariants:
   renewed it. Every command that replaces a hold's sender calls `used_by_sender` first.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from msgspec.structs import replace

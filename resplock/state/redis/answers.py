@@ -1,7 +1,5 @@
 """Constant answers that the handlers of Redis commands share, to spare an allocation per command."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from resplock import operations as ops

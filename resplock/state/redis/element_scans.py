@@ -5,8 +5,6 @@ next element. An element that exists throughout a scan is therefore returned exa
 node serves each page, or when.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any, Final
 

@@ -4,8 +4,6 @@ Pure and deterministic. The run time is proportional to the product of the two l
 LCS_CELLS_MAX. Scripts are charged in advance (see `script_cost`).
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final, TypeAlias
 

@@ -3,8 +3,6 @@
 Pure and deterministic.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any, Final
 

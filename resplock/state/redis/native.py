@@ -11,8 +11,6 @@ Invariant: a native script checks no permissions, so it runs for a restricted us
 could deny none of its commands. The cost of that check does not depend on the data in the keys.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from resplock import limits

@@ -7,8 +7,6 @@ A native script returns None to leave the call to the interpreter, which also pr
 fast paths do not update WATCH change numbers, so they apply only while no key is watched.
 """
 
-from __future__ import annotations
-
 from functools import lru_cache
 from typing import Any, Final
 

@@ -8,8 +8,6 @@ The latch is a key that stores the result of a release, so that a retry gets the
 leaves the call to the interpreter, which handles retries, unusual data and errors.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Final
 

@@ -4,8 +4,6 @@ Pure and deterministic. Each node sends a message to its own subscribers once th
 lock release and its notification are atomic.
 """
 
-from __future__ import annotations
-
 from resplock.operations import Publish, PublishedMessage
 from resplock.state.store import Store
 

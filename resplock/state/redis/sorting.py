@@ -6,8 +6,6 @@ limits.SORT_LOOKUPS_MAX, and are charged to the log entry's key budget.
 A `LockName` is one byte for the database number, followed by the client's key.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Sequence
 from typing import Any, Final

@@ -22,8 +22,6 @@ Each log entry has a work budget. Once it is exhausted, further transactions get
 transaction also has its own work and reply size limits; if it exceeds them, it is rejected and rolled back.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Any, Final, TypeAlias, cast
 

@@ -4,8 +4,6 @@ Pure. This is a durable format, versioned by `snapshots.FORMAT`. Feature levels 
 release never receives a chunk type that it does not know.
 """
 
-from __future__ import annotations
-
 from typing import Final, TypeAlias
 
 import msgspec

@@ -4,8 +4,6 @@ Pure. Neither state may change during the comparison. Keys, values and owners ar
 escapes for binary data.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from typing import Any
 

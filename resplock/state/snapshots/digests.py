@@ -12,8 +12,6 @@ Invariant: replicas that have applied the same entries have the same digests, wh
 restored from a snapshot.
 """
 
-from __future__ import annotations
-
 from array import array
 from binascii import crc32
 from collections.abc import Iterable, Iterator, Sequence

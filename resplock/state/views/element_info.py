@@ -5,8 +5,6 @@ and instead indicate whether the lock is exclusive: the `mode` field of Redisson
 `__write__` member of Symfony's. `plain_data` identifies the keys that are not locks.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final
 

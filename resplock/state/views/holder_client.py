@@ -3,8 +3,6 @@
 Pure.
 """
 
-from __future__ import annotations
-
 from functools import lru_cache
 from typing import Final, NamedTuple
 

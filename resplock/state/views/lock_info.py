@@ -8,8 +8,6 @@ RESP framing of one item. The holders and the waiters each get half of the allow
 each is shown.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from resplock import limits

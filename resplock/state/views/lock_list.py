@@ -7,8 +7,6 @@ numbered jobs does. A listing therefore visits only twice as many names in that 
 listing reached it. It visits the remaining names in SCAN's hashed order, over which new names spread evenly.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import msgspec

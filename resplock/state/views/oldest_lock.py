@@ -13,8 +13,6 @@ Invariant: a pass visits every key that exists from its first step to its last. 
 the state between steps, so the state may change or be replaced by a snapshot.
 """
 
-from __future__ import annotations
-
 from itertools import islice
 from typing import Final, final
 

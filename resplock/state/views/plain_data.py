@@ -7,8 +7,6 @@ A hash counts as a lock if its values are numbers, such as reentrancy counts, an
 are timestamps. A string can be a lock regardless of its value.
 """
 
-from __future__ import annotations
-
 import re
 from itertools import islice
 from typing import Final

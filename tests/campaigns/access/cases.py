@@ -1,7 +1,5 @@
 """The dimensions of the matrix, and a deterministic selection of cases that covers all their pairs."""
 
-from __future__ import annotations
-
 from enum import StrEnum
 from itertools import combinations, product
 from typing import NamedTuple

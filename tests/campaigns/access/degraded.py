@@ -1,7 +1,5 @@
 """A patch that makes a server stuck or diverged. It imports no test tools, which would slow the start."""
 
-from __future__ import annotations
-
 from resplock.node.recovery.state_health import StateHealth
 from resplock.operations import Append
 from resplock.state.redis.keys import key_commands

@@ -1,7 +1,5 @@
 """Access control bugs of earlier releases, each with a case of the matrix that must detect it."""
 
-from __future__ import annotations
-
 from functools import partial
 
 from resplock import limits

@@ -1,7 +1,5 @@
 """What docs/users.md and spec/access-rules.md promise after a revocation. It uses no server code."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from tests.campaigns.access.cases import Case, Login, Revocation, Source, State

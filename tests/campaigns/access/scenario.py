@@ -1,7 +1,5 @@
 """Runs one case on real processes: grants access, revokes it, and logs in to a node in the case's state."""
 
-from __future__ import annotations
-
 import shutil
 import signal
 import ssl

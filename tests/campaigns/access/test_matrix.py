@@ -1,7 +1,5 @@
 """Runs the matrix and its controls. CI runs a slice, and `make access` all pairs."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import cache
 from itertools import combinations

@@ -1,7 +1,5 @@
 """Fixtures that start machines or nodes for each drill."""
 
-from __future__ import annotations
-
 import os
 import random
 import socket

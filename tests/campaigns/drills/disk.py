@@ -1,7 +1,5 @@
 """Three nodes on small file systems, the floods that write to them, and recovery from a full disk."""
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import itertools

@@ -4,8 +4,6 @@ A machine starts with an in-memory copy of the host's files, and with resplock f
 survives its loss. Requires Linux, root and systemd; `skip_reason` reports what is missing.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

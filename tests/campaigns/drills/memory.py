@@ -4,8 +4,6 @@ The cap is RLIMIT_DATA, which needs no privileges. It is stricter than a cgroup 
 memory that is allocated but not resident, such as thread stacks.
 """
 
-from __future__ import annotations
-
 import contextlib
 import re
 import shutil

@@ -3,8 +3,6 @@
 Afterward, each node's data is compared with the clients' replies, and with the other nodes.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress

@@ -3,8 +3,6 @@
 Only what the pages leave to the reader is added: passwords, each node's ID, and a second application.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import subprocess

@@ -4,8 +4,6 @@ They detect a lock with two holders, a lost lock, and a fencing token that does 
 are collected in `Load.errors`, as their users would see them.
 """
 
-from __future__ import annotations
-
 import random
 import re
 import time

@@ -3,8 +3,6 @@
 Each node has its own certificate. The `default` user is disabled, and the operator is `ops`.
 """
 
-from __future__ import annotations
-
 import json
 import random
 import re

@@ -1,7 +1,5 @@
 """Rotate certificates and the CA, following docs/security.md."""
 
-from __future__ import annotations
-
 import random
 import ssl
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The cluster of docs/production.md with broken links, wrong host names and badly timed signals."""
 
-from __future__ import annotations
-
 import re
 import time
 

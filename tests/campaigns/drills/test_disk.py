@@ -1,7 +1,5 @@
 """A short disk drill, on very small file systems. test_disk_full.py has the full one."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import tempfile

@@ -3,8 +3,6 @@
 RESPLOCK_DRILL_DISK_MIB sets their size. Run pytest with -s to see the peak usage of each.
 """
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """A short operator drill, and the checks that all drills rely on."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

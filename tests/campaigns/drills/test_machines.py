@@ -1,7 +1,5 @@
 """A machine is permanently lost and is replaced, following the steps in docs/cluster.md."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

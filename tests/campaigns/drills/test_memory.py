@@ -1,7 +1,5 @@
 """A short memory drill, with a small `maxmemory`. test_memory_full.py has the full one."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -3,8 +3,6 @@
 RESPLOCK_DRILL_MEMORY_MIB sets the cap. Run pytest with -s to see each node's peak resident memory.
 """
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

@@ -3,8 +3,6 @@
 The target is the production checklist's cluster, and the source is a Redis that Sentinel manages.
 """
 
-from __future__ import annotations
-
 import re
 import subprocess
 from collections.abc import Iterator, Sequence

@@ -1,7 +1,5 @@
 """Nodes are killed while clients modify every data type. test_outages_full.py is the long version."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

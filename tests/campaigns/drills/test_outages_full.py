@@ -1,7 +1,5 @@
 """Nodes fail repeatedly while clients modify every data type. test_outages.py is the short version."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

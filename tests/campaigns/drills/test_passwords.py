@@ -1,7 +1,5 @@
 """Rotate passwords and migrate from `requirepass` to users, following docs/users.md."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

@@ -1,7 +1,5 @@
 """The operator's path: the setup of docs/production.md, and the commands that it links to."""
 
-from __future__ import annotations
-
 import random
 import re
 import shutil

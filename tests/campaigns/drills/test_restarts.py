@@ -1,7 +1,5 @@
 """A rolling restart, following docs/cluster.md."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

@@ -1,7 +1,5 @@
 """Rebuild a cluster from a surviving node or a backup, following docs/recovery.md."""
 
-from __future__ import annotations
-
 import random
 import re
 

@@ -1,7 +1,5 @@
 """Slow and stalled disks on real nodes, while the official client holds locks."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 import time

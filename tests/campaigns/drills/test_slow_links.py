@@ -1,7 +1,5 @@
 """Slow DNS and slow links between real nodes, which run in network namespaces."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator
 from pathlib import Path

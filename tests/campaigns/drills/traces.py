@@ -5,8 +5,6 @@ shows whether each command was applied once, twice or partially, or was reverted
 token increment counters instead.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field

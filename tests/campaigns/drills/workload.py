@@ -4,8 +4,6 @@ Each client picks several actions, pipelines their commands, and reads the repli
 continues on another node. Only commands with a REQUEST are retried.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable, Sequence
 from threading import Event, Thread

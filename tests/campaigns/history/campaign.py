@@ -1,7 +1,5 @@
 """Run the clients against a three-node cluster, inject faults, and ask questions after each stage."""
 
-from __future__ import annotations
-
 import contextlib
 import math
 import random

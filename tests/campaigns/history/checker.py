@@ -4,8 +4,6 @@ A record is rejected only if no outcome that the journal allows explains it, and
 outcome requires it. No client may be active between a question and its check.
 """
 
-from __future__ import annotations
-
 import hashlib
 import math
 from bisect import bisect_left, bisect_right

@@ -4,8 +4,6 @@ A method returns whether it succeeded, and raises one of `ERRORS` if the outcome
 Node.js and Java run as adapters, with the protocol of tests/clients/compat/programs/adapters.py.
 """
 
-from __future__ import annotations
-
 import json
 import subprocess
 from collections.abc import Callable, Mapping, Sequence

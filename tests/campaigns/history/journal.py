@@ -5,8 +5,6 @@ does not know whether or when. The journal keeps this uncertainty, so a stall wi
 makes it wrong.
 """
 
-from __future__ import annotations
-
 import math
 import time
 from dataclasses import dataclass, field

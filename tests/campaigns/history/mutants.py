@@ -1,7 +1,5 @@
 """Incorrect servers that the checker must detect, and a server whose wall clock is behind."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 from fnmatch import fnmatchcase

@@ -3,8 +3,6 @@
 Servers and clients have their default settings. Times are on the monotonic clock, which all processes share.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import math

@@ -1,7 +1,5 @@
 """Choose random LOCK.HISTORY and LOCK.WAITS queries, and ask them."""
 
-from __future__ import annotations
-
 import math
 import random
 from dataclasses import dataclass

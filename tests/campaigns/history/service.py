@@ -7,8 +7,6 @@ The file is copied under each service's name, which the client's default name co
 and stops itself; its parent resumes it.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import random

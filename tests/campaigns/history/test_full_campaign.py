@@ -1,7 +1,5 @@
 """The campaign with all client libraries, and its controls. `make history` runs this file."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable
 

@@ -1,7 +1,5 @@
 """How `resplock history` reports incidents of the real ShedLock and Redisson. For `make history`."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 from typing import Any

@@ -1,7 +1,5 @@
 """The clients' activities. Each one writes what it does to the journal."""
 
-from __future__ import annotations
-
 import itertools
 import math
 import random

@@ -1,7 +1,5 @@
 """Check docs/disruptions.md on real nodes. The exit status is 1 if an event fails."""
 
-from __future__ import annotations
-
 import argparse
 import logging
 import shutil

@@ -1,7 +1,5 @@
 """Applications that hold many locks through one official client, as drivers of the conformance suite."""
 
-from __future__ import annotations
-
 import atexit
 import shutil
 import tempfile

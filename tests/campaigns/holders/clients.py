@@ -1,7 +1,5 @@
 """The clients of docs/disruptions.md. Each connects in its constructor, and is then polled by a thread."""
 
-from __future__ import annotations
-
 import select
 import ssl
 import time

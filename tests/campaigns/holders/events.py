@@ -1,7 +1,5 @@
 """The events of docs/disruptions.md. Each one asserts that it took effect, and returns its evidence."""
 
-from __future__ import annotations
-
 import math
 import re
 import threading

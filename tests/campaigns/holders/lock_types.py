@@ -4,8 +4,6 @@ A `Plan` returns the requests of one application, given its unique name and whet
 locks. Each key and each holder counts as one lock.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from itertools import count, cycle
 from typing import Any

@@ -1,7 +1,5 @@
 """Measure the latency of short commands on a node and how far it has applied the log, and send it writes."""
 
-from __future__ import annotations
-
 import time
 from contextlib import suppress
 from typing import Any

@@ -1,7 +1,5 @@
 """TLS and users as in docs/production.md: no plaintext port or default user, and a restricted application."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """One cluster with TLS and users, its clients, and the record of what happens to them."""
 
-from __future__ import annotations
-
 import itertools
 import threading
 import time

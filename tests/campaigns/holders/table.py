@@ -1,7 +1,5 @@
 """Parse the table of docs/disruptions.md. An unknown or missing row, column or cell is an error."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from enum import Enum
 from itertools import dropwhile, takewhile

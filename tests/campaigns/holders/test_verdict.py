@@ -1,7 +1,5 @@
 """The drill reads the manual's table strictly, and fails on a disturbance or on missing evidence."""
 
-from __future__ import annotations
-
 from itertools import product
 
 import pytest

@@ -3,8 +3,6 @@
 The quota counts the CPU time that a node has used, so other work on the machine does not reduce it further.
 """
 
-from __future__ import annotations
-
 import ctypes
 import time
 from collections.abc import Sequence

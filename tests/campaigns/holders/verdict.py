@@ -3,8 +3,6 @@
 Missing evidence is a problem too, so an empty record fails. Times are `time.monotonic` values.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator
 from dataclasses import dataclass, field

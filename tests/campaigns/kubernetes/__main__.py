@@ -1,7 +1,5 @@
 """Build the images, start a Kubernetes cluster, and run the drill inside it. Other arguments go to pytest."""
 
-from __future__ import annotations
-
 import argparse
 import os
 import signal

@@ -1,7 +1,5 @@
 """Render the Helm chart. As a program, regenerate the files that derive from it or that it copies."""
 
-from __future__ import annotations
-
 import os
 import re
 import subprocess

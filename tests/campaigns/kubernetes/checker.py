@@ -3,8 +3,6 @@
 A `write` event shows that its client still had a valid lease for that lock and token at that time.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from enum import Enum, auto
 from itertools import pairwise

@@ -1,7 +1,5 @@
 """Each drill module has a namespace of its own. The report of a failed test describes its pods."""
 
-from __future__ import annotations
-
 import secrets
 from collections.abc import Iterator
 

@@ -3,8 +3,6 @@
 No registry is contacted: a tree from debootstrap stands in for the image that FROM names.
 """
 
-from __future__ import annotations
-
 import hashlib
 import re
 import shutil

@@ -5,8 +5,6 @@ Each client contends for two locks through the Service: it keeps one for as long
 other one briefly, on a new connection each time. All pods share the machine's monotonic clock.
 """
 
-from __future__ import annotations
-
 import json
 import socket
 import sys

@@ -1,7 +1,5 @@
 """A namespace in which the drill follows docs/kubernetes.md, and the clients that run meanwhile."""
 
-from __future__ import annotations
-
 import fcntl
 import json
 import os

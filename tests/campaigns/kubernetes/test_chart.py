@@ -1,7 +1,5 @@
 """What the chart renders and rejects. Needs Helm, but no Kubernetes."""
 
-from __future__ import annotations
-
 import json
 import re
 import shutil

@@ -1,7 +1,5 @@
 """The drill's checker. test_recovery.py also runs it against a broken installation."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.campaigns.kubernetes.checker import Event, Impact, violations

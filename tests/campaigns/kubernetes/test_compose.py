@@ -1,7 +1,5 @@
 """deploy/compose.yaml, run by Podman in the drill's private namespaces, with the image already built."""
 
-from __future__ import annotations
-
 import os
 import re
 import subprocess

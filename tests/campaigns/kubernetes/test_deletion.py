@@ -1,7 +1,5 @@
 """Stopping a whole cluster while one of its nodes is down. The tests run in order."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.campaigns.kubernetes.site import Release, until

@@ -1,7 +1,5 @@
 """Evictions and failures. Each test leaves three healthy nodes, and can run alone."""
 
-from __future__ import annotations
-
 import socket
 
 import pytest

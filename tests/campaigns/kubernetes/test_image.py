@@ -1,7 +1,5 @@
 """The pods run on the Debian release that the Containerfile's FROM names."""
 
-from __future__ import annotations
-
 import os
 
 import pytest

@@ -1,7 +1,5 @@
 """deploy/kubernetes.yaml with deploy/kubernetes-tls.yaml, applied over the previous release."""
 
-from __future__ import annotations
-
 import json
 import re
 

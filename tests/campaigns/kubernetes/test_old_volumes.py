@@ -1,7 +1,5 @@
 """Volumes of an earlier installation, beside the cluster that replaced it. The tests run in order."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

@@ -1,7 +1,5 @@
 """An installation of the previous release's chart and image. The tests run in order."""
 
-from __future__ import annotations
-
 import pytest
 
 from resplock import __version__

@@ -1,7 +1,5 @@
 """Password rotation, restores and reinstalls. Each test can run alone."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.campaigns.kubernetes.checker import Impact

@@ -1,7 +1,5 @@
 """Upgrades and rollbacks of a healthy and a degraded release with the production values."""
 
-from __future__ import annotations
-
 import json
 import urllib.request
 

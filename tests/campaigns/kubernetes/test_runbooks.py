@@ -1,7 +1,5 @@
 """The Kubernetes steps of docs/runbooks.md, on a release with the production values."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from pathlib import Path

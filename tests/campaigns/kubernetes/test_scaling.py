@@ -1,7 +1,5 @@
 """Scaling a release with Helm."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.campaigns.kubernetes.site import (

@@ -1,7 +1,5 @@
 """Releases with TLS. Two of them share a namespace."""
 
-from __future__ import annotations
-
 import socket
 import ssl
 import urllib.request

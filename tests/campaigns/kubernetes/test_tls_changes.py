@@ -1,7 +1,5 @@
 """Enabling and disabling TLS on a running release. The tests run in order."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.campaigns.kubernetes import programs

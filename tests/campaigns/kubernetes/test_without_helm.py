@@ -1,7 +1,5 @@
 """Operations on a manifest that was rendered from the chart, and is applied with kubectl."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

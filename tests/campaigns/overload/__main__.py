@@ -1,7 +1,5 @@
 """Overload three real nodes with redis-benchmark and redis-cli. The exit status is 1 if a load fails."""
 
-from __future__ import annotations
-
 import argparse
 import resource
 import secrets

@@ -4,8 +4,6 @@ A load passes if no node exits, no client gets an error or is disconnected, no h
 link overflows, memory stays within docs/sizing.md, and the replicas are consistent afterward.
 """
 
-from __future__ import annotations
-
 import re
 import time
 from collections.abc import Iterator, Sequence

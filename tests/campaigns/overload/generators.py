@@ -1,7 +1,5 @@
 """Produce a load with the real redis-benchmark and redis-cli. Both exit with status 1 after any error."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 import sys

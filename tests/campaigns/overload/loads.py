@@ -1,7 +1,5 @@
 """The loads of the overload drill."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterator
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """The drill's loads stay within their cap, and each of its checks fails on a broken server."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import sys

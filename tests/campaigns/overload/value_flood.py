@@ -6,8 +6,6 @@ after an error, unless docs/limits.md predicts that error for large values.
 usage: python value_flood.py PORT CONNECTIONS DEPTH VALUE_BYTES [PASSWORD CA_FILE]
 """
 
-from __future__ import annotations
-
 import os
 import random
 import re

@@ -4,8 +4,6 @@ The exit status is 1 if resplock violated a guarantee, 2 if the run was broken, 
 a history, and otherwise 0.
 """
 
-from __future__ import annotations
-
 import argparse
 import secrets
 import signal

@@ -1,7 +1,5 @@
 """Pass a history to all checkers, within limits on time and memory."""
 
-from __future__ import annotations
-
 import subprocess
 import time
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Wall clocks that can jump, with libfaketime. A process's monotonic clocks are not affected."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

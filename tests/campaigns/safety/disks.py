@@ -4,8 +4,6 @@ A power loss is ext4's shutdown ioctl without a journal flush, which discards al
 not yet sent to the device. Writes that it has sent survive, so a drive's volatile cache is not simulated.
 """
 
-from __future__ import annotations
-
 import fcntl
 import os
 import shutil

@@ -4,8 +4,6 @@ This needs no search, so it also decides histories on which the linearizability 
 they only report that no valid order exists, it finds a case that is easy to verify by reading the history.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from itertools import pairwise
 

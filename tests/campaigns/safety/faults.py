@@ -1,7 +1,5 @@
 """The fault schedule. A fault names roles instead of nodes, so that it applies to resplock and to Redis."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Collection, Iterator
 from typing import Literal, NamedTuple

@@ -6,8 +6,6 @@ other line has the fields of a `tests.framework.histories.history.Command`, exce
 default values.
 """
 
-from __future__ import annotations
-
 import gzip
 import json
 from dataclasses import fields

@@ -1,7 +1,5 @@
 """Real servers with a bug, which the campaign must detect. `make safety ARGS="--mutant NAME"` runs one."""
 
-from __future__ import annotations
-
 import time
 
 from resplock.raft import replication

@@ -5,8 +5,6 @@ is sent after the GET has returned gets a higher token than all of them. This as
 applies to owners with a single acquire, after `retries.merge`.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections import Counter
 from itertools import accumulate, pairwise

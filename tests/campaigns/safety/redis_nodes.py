@@ -11,8 +11,6 @@ Clients send WAIT only with `--control-wait`. Redis has no LOCK commands, so a s
 the same replies.
 """
 
-from __future__ import annotations
-
 import os
 import random
 import re

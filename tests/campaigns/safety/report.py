@@ -1,7 +1,5 @@
 """Render a run as one HTML file, without scripts or external resources."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from html import escape
 from itertools import groupby, zip_longest

@@ -1,7 +1,5 @@
 """The system under test: a cluster of three resplock nodes."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Collection
 from contextlib import ExitStack

@@ -3,8 +3,6 @@
 Times are seconds since the clients of the round started.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from dataclasses import dataclass, field
 from typing import NamedTuple

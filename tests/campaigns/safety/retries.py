@@ -4,8 +4,6 @@ The merged acquire lasts from the first copy that may have been executed to the 
 must agree with the first, and shows whether the grant is still held.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator
 from dataclasses import replace

@@ -4,8 +4,6 @@ Every round starts with empty data directories, so its history can be checked on
 same memory however long it is.
 """
 
-from __future__ import annotations
-
 import math
 import random
 import shutil

@@ -1,7 +1,5 @@
 """Run `python -m tests.simulation.sim` in its own processes, and read the result from its output."""
 
-from __future__ import annotations
-
 import os
 import re
 import signal

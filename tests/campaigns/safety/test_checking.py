@@ -1,7 +1,5 @@
 """How histories are stored and checked, and which double grants are shown."""
 
-from __future__ import annotations
-
 from math import inf
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The safety docs name tests and rules that exist, and their example history is valid."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

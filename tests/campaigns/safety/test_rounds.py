@@ -1,7 +1,5 @@
 """The fault schedule, the cleanup of a round, and the control's lock script."""
 
-from __future__ import annotations
-
 import random
 from collections import Counter
 from collections.abc import Iterator, Sequence

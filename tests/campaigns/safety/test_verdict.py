@@ -1,7 +1,5 @@
 """The verdict and the report, for made-up results."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from math import inf

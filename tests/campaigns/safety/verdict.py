@@ -1,7 +1,5 @@
 """The verdict on a run. Only resplock and the simulator affect the exit status, never the control."""
 
-from __future__ import annotations
-
 from collections import Counter
 from math import inf
 from typing import NamedTuple

@@ -4,8 +4,6 @@ Each writing workload has its own keys. The checkers' search grows with the conc
 commands of one key. So each key has at most four clients, which send one command at a time.
 """
 
-from __future__ import annotations
-
 import time
 from collections import deque
 from collections.abc import Callable

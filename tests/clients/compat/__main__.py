@@ -1,7 +1,5 @@
 """Run the suites of Redis clients and lock libraries, and write docs/compatibility.md."""
 
-from __future__ import annotations
-
 import argparse
 import sys
 from collections.abc import Iterator

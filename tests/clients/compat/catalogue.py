@@ -1,7 +1,5 @@
 """All compatibility suites, by library."""
 
-from __future__ import annotations
-
 import json
 import sys
 from collections.abc import Sequence

@@ -7,8 +7,6 @@ The programs in programs/cycles take the same arguments from KIND on. They ask f
 that the benchmark's standing holders outlast a load.
 """
 
-from __future__ import annotations
-
 import importlib.metadata
 import os
 import subprocess

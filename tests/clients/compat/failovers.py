@@ -1,7 +1,5 @@
 """Suites in which workers use a library on a follower while the leader is killed repeatedly."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Sequence
 from dataclasses import replace

@@ -3,8 +3,6 @@
 programs/locking.py has the test cases, and programs/adapters.py describes how they drive a library.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Sequence
 from pathlib import Path

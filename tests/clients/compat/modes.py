@@ -1,7 +1,5 @@
 """The modes in which libraries connect: cluster size, client type and protocol version."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from tests.clients.compat.servers import ONE_NODE, REDIS, THREE_NODES, THREE_NODES_TLS

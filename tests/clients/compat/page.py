@@ -3,8 +3,6 @@
 usage: python -m tests.clients.compat.page
 """
 
-from __future__ import annotations
-
 import platform
 import shutil
 import subprocess

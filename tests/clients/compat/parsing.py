@@ -1,7 +1,5 @@
 """Parse the test reports of the compatibility suites."""
 
-from __future__ import annotations
-
 import json
 import re
 from pathlib import Path

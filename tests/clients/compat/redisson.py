@@ -3,8 +3,6 @@
 Redisson's tests start Redis containers. programs/redisson redirects them to the server under test.
 """
 
-from __future__ import annotations
-
 import re
 import subprocess
 from pathlib import Path

@@ -3,8 +3,6 @@
 The page is generated from this file, so that suites can run separately.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Sequence
 from pathlib import Path

@@ -4,8 +4,6 @@ Our programs can request a fault by printing a line such as `{"ask": "kill leade
 read a line from stdin.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

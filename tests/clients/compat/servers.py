@@ -1,7 +1,5 @@
 """The servers under test: one node, three nodes, and Redis as the reference."""
 
-from __future__ import annotations
-
 import shutil
 import sys
 import tempfile

@@ -1,7 +1,5 @@
 """The types that describe a suite: how it runs, and its outcome."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path

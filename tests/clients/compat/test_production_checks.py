@@ -1,7 +1,5 @@
 """The checks of `make compat-production`, and the parts of the docs that it reads."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.clients.compat.production import documented

@@ -1,7 +1,5 @@
 """The clients under test. Each has a directory in drivers/, whose client.py builds its driver."""
 
-from __future__ import annotations
-
 import importlib
 import os
 from collections.abc import Sequence

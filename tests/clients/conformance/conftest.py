@@ -1,7 +1,5 @@
 """The fixture that builds the selected clients."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

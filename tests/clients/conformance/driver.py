@@ -1,7 +1,5 @@
 """Control a driver: a process that holds locks with the client under test. README.md has the protocol."""
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import json

@@ -4,8 +4,6 @@ Each client has its own thread, proxy and lock. A scenario that changes the whol
 yields the change as a function, which runs once when all clients have reached that point.
 """
 
-from __future__ import annotations
-
 import time
 import traceback
 from collections.abc import Callable, Iterator, Mapping, Sequence

@@ -4,8 +4,6 @@ Each mutant patches the asyncio client, and then runs its driver:
 `python -m tests.clients.conformance.mutants NAME`.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable
 from functools import partial

@@ -1,7 +1,5 @@
 """Start the cluster that a scenario asks for."""
 
-from __future__ import annotations
-
 import tempfile
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager

@@ -4,8 +4,6 @@ CONFORMANCE_CLIENTS selects clients: a comma-separated list of names, or of path
 Each scenario runs twice: `plain`, and `secure`, with a password and TLS.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from tests.clients.conformance import harness, mutants

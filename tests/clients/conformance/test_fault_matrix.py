@@ -4,8 +4,6 @@ CONFORMANCE_CLIENTS selects clients, as in test_all_clients.py. CONFORMANCE_CASE
 cases by the first line of their failure report.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 from pathlib import Path

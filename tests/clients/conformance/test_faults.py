@@ -1,7 +1,5 @@
 """A slice of the fault matrix that needs only Python. `make conformance` runs all of it."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """A slice of the conformance suite that needs only Python, and tolerates a heavily loaded machine."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The checks that every deployment must pass. Each failure message starts with the name of its check."""
 
-from __future__ import annotations
-
 import os
 import signal
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The deployments under test. Each runs app/jobs.py in three worker processes."""
 
-from __future__ import annotations
-
 import json
 import os
 import signal

@@ -1,7 +1,5 @@
 """Locks never block other greenlets, whenever gevent or eventlet patches the standard library."""
 
-from __future__ import annotations
-
 import itertools
 import subprocess
 import sys

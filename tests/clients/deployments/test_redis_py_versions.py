@@ -1,7 +1,5 @@
 """The client's failure tests pass on the oldest supported redis-py, and without hiredis."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 

@@ -1,7 +1,5 @@
 """The client passes the same checks in every deployment, and the checks detect the bugs of 0.5.0."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """The recipe for a span in docs/client.md works beside OpenTelemetry's Redis instrumentation."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 import sys

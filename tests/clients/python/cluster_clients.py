@@ -1,7 +1,5 @@
 """The ways in which an application can connect to a cluster. `CONNECT` lists them all."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Fixtures for the client tests: real servers, and a sync and an asyncio application."""
 
-from __future__ import annotations
-
 import weakref
 from collections.abc import AsyncIterator, Iterator
 from typing import Any

@@ -1,7 +1,5 @@
 """Drive the client's choice of a node, without a server."""
 
-from __future__ import annotations
-
 import redis
 
 from resplock.client.runtime.nodes import Endpoint, Node

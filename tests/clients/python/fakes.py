@@ -8,8 +8,6 @@
 Nothing sleeps: `runtime.advance` moves the clock and runs each timer when it is due.
 """
 
-from __future__ import annotations
-
 import heapq
 import itertools
 import random

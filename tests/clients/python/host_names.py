@@ -1,7 +1,5 @@
 """A host name that resolves to several proxies of one server."""
 
-from __future__ import annotations
-
 import socket
 import ssl
 import time

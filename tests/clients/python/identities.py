@@ -1,7 +1,5 @@
 """Observe the user, name and database of a lock's connections, as the server sees them."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Connection pools that override `get_connection`."""
 
-from __future__ import annotations
-
 import contextvars
 from typing import Any
 

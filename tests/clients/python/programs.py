@@ -1,7 +1,5 @@
 """A common interface for the sync and asyncio clients, so that one test covers both."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import inspect

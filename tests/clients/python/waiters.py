@@ -1,7 +1,5 @@
 """Start a waiter without blocking the test, and wait until the server has queued it."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any
 

@@ -7,8 +7,6 @@ from conda-forge, and gets a virtual environment in .tools/pythons with the newe
 A version that cannot be installed counts as a failure.
 """
 
-from __future__ import annotations
-
 import argparse
 import subprocess
 import sys

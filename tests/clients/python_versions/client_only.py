@@ -1,7 +1,5 @@
 """A pytest plugin for an interpreter that has only the client: servers run on another interpreter."""
 
-from __future__ import annotations
-
 import subprocess
 from collections.abc import Sequence
 from typing import Any

@@ -1,7 +1,5 @@
 """Fixtures: one three-node cluster for all recipes, and hosts and a port for each."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Simulated hosts for the recipes. Each is a group of processes that can be killed together."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import signal

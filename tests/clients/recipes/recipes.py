@@ -1,7 +1,5 @@
 """Extract the code blocks of docs/recipes.md and examples/recipes.md."""
 
-from __future__ import annotations
-
 import re
 import shlex
 

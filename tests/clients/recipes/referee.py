@@ -4,8 +4,6 @@ A running job holds a file lock, which the kernel releases however the process e
 the standard library, because it runs inside Alembic, Celery and other tools.
 """
 
-from __future__ import annotations
-
 import fcntl
 import os
 import sys

@@ -1,7 +1,5 @@
 """A private S3 server (MinIO), which is stopped with the hosts."""
 
-from __future__ import annotations
-
 from tests.clients.recipes.hosts import Site
 from tests.framework.waiting import eventually
 

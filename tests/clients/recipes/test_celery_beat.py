@@ -1,7 +1,5 @@
 """Celery beat when the lock moves between hosts that each have their own schedule file."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.clients.recipes.hosts import Site

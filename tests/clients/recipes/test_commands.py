@@ -1,7 +1,5 @@
 """Recipes for `resplock run`: jobs never overlap, even while hosts crash."""
 
-from __future__ import annotations
-
 import signal
 
 import pytest

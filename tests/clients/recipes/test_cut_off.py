@@ -1,7 +1,5 @@
 """A host that can no longer reach any node stops its command before another host starts."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.clients.recipes.hosts import Site

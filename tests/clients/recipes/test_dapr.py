@@ -1,7 +1,5 @@
 """Dapr's Redis lock component, with the documented settings."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Leader election among gunicorn workers."""
 
-from __future__ import annotations
-
 import os
 import signal
 

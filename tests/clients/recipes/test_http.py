@@ -1,7 +1,5 @@
 """Fencing over HTTP, with the documented receiver and sender."""
 
-from __future__ import annotations
-
 import sqlite3
 from contextlib import closing
 

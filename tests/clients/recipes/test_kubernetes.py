@@ -1,7 +1,5 @@
 """One active pod and a spare: the documented manifest is valid, and its commands work."""
 
-from __future__ import annotations
-
 import re
 import signal
 

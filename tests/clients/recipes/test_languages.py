@@ -1,7 +1,5 @@
 """The programs of examples/ for other languages, while the leader is killed and locks are broken."""
 
-from __future__ import annotations
-
 import functools
 import re
 import shutil

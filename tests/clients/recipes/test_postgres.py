@@ -1,7 +1,5 @@
 """Writes fenced in PostgreSQL."""
 
-from __future__ import annotations
-
 import tempfile
 from collections.abc import Iterator
 from pathlib import Path

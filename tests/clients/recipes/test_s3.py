@@ -1,7 +1,5 @@
 """Fencing in S3: the recipe's `write` function against a real S3-compatible server."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.clients.recipes import s3

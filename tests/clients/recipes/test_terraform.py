@@ -1,7 +1,5 @@
 """Terraform in CI, with its state in S3 and a provider that creates things slowly."""
 
-from __future__ import annotations
-
 import re
 import signal
 import subprocess

@@ -1,7 +1,5 @@
 """The Python examples read RESPLOCK_URL as the tools do."""
 
-from __future__ import annotations
-
 import os
 import re
 

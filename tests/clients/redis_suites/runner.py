@@ -6,8 +6,6 @@ that do not apply are skipped and listed with a reason. A run of all suites upda
 docs/compatibility.md, and skipped_redis_tests.md.
 """
 
-from __future__ import annotations
-
 import argparse
 import re
 import shutil

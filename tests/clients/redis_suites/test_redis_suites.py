@@ -1,7 +1,5 @@
 """Parsing the output of Redis's own test suites, and the reasons for skipped tests."""
 
-from __future__ import annotations
-
 from tests.clients.redis_suites.runner import (
     Outcome,
     outcomes_in,

@@ -1,7 +1,5 @@
 """A scenario for the SDKs that can change their client certificate."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from tests.clients.conformance import harness

@@ -1,7 +1,5 @@
 """Find or install Go, and build programs that use the Go SDK."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 from functools import cache

@@ -1,7 +1,5 @@
 """Compile programs that use the Java SDK. Plain javac is several times faster than Maven."""
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Pack the TypeScript SDK, and install it into an empty project as an application would."""
 
-from __future__ import annotations
-
 import functools
 import json
 import os

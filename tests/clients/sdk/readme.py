@@ -1,7 +1,5 @@
 """Read the code blocks of a README, so that tests run exactly what users are told to."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

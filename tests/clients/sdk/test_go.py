@@ -3,8 +3,6 @@
 sdk/go/check runs its unit tests and linters.
 """
 
-from __future__ import annotations
-
 import re
 import signal
 import subprocess

@@ -1,7 +1,5 @@
 """A slice of the conformance suite for the Go SDK. `make conformance` runs all scenarios."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

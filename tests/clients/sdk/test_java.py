@@ -3,8 +3,6 @@
 sdk/java/check runs its unit tests and linters.
 """
 
-from __future__ import annotations
-
 import re
 import shlex
 import shutil

@@ -1,7 +1,5 @@
 """A slice of the conformance suite for the Java SDK, and one lock that all languages share."""
 
-from __future__ import annotations
-
 import itertools
 from collections import deque
 from contextlib import ExitStack

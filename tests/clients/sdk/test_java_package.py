@@ -1,7 +1,5 @@
 """The Java SDK's jar, in projects outside the checkout."""
 
-from __future__ import annotations
-
 import re
 import shutil
 import subprocess

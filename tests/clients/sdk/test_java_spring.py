@@ -1,7 +1,5 @@
 """The recipes in docs/java.md for ShedLock, Spring Integration and `@Transactional`."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """The key formats and host names that the Java SDK supports, although the JDK does not."""
 
-from __future__ import annotations
-
 import subprocess
 from collections.abc import Iterable
 from pathlib import Path

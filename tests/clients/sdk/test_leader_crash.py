@@ -3,8 +3,6 @@
 Run with `-s` to see the measurements.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import subprocess

@@ -1,7 +1,5 @@
 """The client-only package, installed from Git into an existing project as its README says."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Pack the TypeScript SDK, install it outside the checkout, and run its documented examples."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -1,7 +1,5 @@
 """A slice of the conformance suite for the TypeScript SDK. `make conformance` runs all of it."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.clients.conformance import harness

@@ -1,7 +1,5 @@
 """The installed TypeScript SDK under a bundler and a test framework."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 from collections.abc import Iterator

@@ -6,8 +6,6 @@ continues on another node. No command is retried.
 With RESPLOCK_PORCUPINE=1 in the environment, porcupine also checks every history.
 """
 
-from __future__ import annotations
-
 import os
 import random
 import time

@@ -17,8 +17,6 @@ Across all keys, each fencing token must belong to exactly one grant. A grant th
 returned, or in a later history, must have a higher token.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Clients that put one server under load, and record a history of their commands and replies."""
 
-from __future__ import annotations
-
 import random
 import re
 import time

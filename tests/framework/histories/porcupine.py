@@ -4,8 +4,6 @@ porcupine.go reimplements the lock model. Like `history.is_linearizable`, it che
 including expirations. Only `history.check` verifies that fencing tokens increase across keys.
 """
 
-from __future__ import annotations
-
 import fcntl
 import json
 import subprocess

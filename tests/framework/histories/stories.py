@@ -1,7 +1,5 @@
 """Scripted and random histories, for testing the checkers without a server."""
 
-from __future__ import annotations
-
 import random
 from dataclasses import replace
 from math import inf

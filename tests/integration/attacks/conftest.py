@@ -1,7 +1,5 @@
 """Server fixtures for the hostile-input tests. Each is shared by a module."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

@@ -11,8 +11,6 @@ input uses a new connection. The checks are:
 - Another client is served throughout, and memory and log output stay bounded (`Server.watched`).
 """
 
-from __future__ import annotations
-
 import argparse
 import random
 import re

@@ -1,7 +1,5 @@
 """Generate malformed input for the peer port, deterministically from a seed."""
 
-from __future__ import annotations
-
 import random
 
 from resplock.raft import messages

@@ -11,8 +11,6 @@ Latency is measured in the server's CPU time, which other processes on a busy ma
 that blocks without using the CPU exceeds the client's socket timeout instead.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import re

@@ -3,8 +3,6 @@
 `watched` checks that another client is still served, and that memory and the log stay bounded.
 """
 
-from __future__ import annotations
-
 import select
 import socket
 import threading

@@ -1,7 +1,5 @@
 """A few thousand mutated requests from a fixed seed. `tests.integration.attacks.fuzz` sends more."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

@@ -1,7 +1,5 @@
 """Client-supplied strings cannot inject replies or log lines, or cause unbounded work."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import hiredis

@@ -1,7 +1,5 @@
 """Input that is not a valid command: huge lengths, nesting, other protocols and endless lines."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

@@ -1,7 +1,5 @@
 """Hostile input on the peer port: the node stays up, memory stays flat, and real peers stay connected."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import gc

@@ -1,7 +1,5 @@
 """Slow and stalled clients, against servers with shortened deadlines."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Iterator
 

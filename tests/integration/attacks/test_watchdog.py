@@ -1,7 +1,5 @@
 """The watchdog exits a process whose event loop hangs, but not one that was paused as a whole."""
 
-from __future__ import annotations
-
 import os
 import select
 import signal

@@ -1,7 +1,5 @@
 """`resplock backup --keep`."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """`resplock cluster` and `resplock status`, run as subprocesses."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

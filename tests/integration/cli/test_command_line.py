@@ -1,7 +1,5 @@
 """The command line: help, the start line, sources of settings, and errors for invalid settings."""
 
-from __future__ import annotations
-
 import json
 import re
 import signal

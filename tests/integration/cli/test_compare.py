@@ -1,7 +1,5 @@
 """`resplock compare`, which pauses client writes on all nodes."""
 
-from __future__ import annotations
-
 import signal
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """`resplock history` against a real server. tests/unit/cli/history covers its text and options."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

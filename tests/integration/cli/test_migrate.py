@@ -1,7 +1,5 @@
 """`resplock migrate`, between real servers. The migration drill runs the procedures around it."""
 
-from __future__ import annotations
-
 import os
 import re
 import signal

@@ -1,7 +1,5 @@
 """The markers of `resplock run --once` in the views that look for hung jobs, beside locks with such names."""
 
-from __future__ import annotations
-
 import json
 import os
 import socket

@@ -1,7 +1,5 @@
 """`resplock remove`."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.framework.cluster import ClusterNode

@@ -1,7 +1,5 @@
 """`resplock backup`, and `resplock restore` from a backup or a surviving data directory."""
 
-from __future__ import annotations
-
 import os
 import shlex
 import shutil

@@ -1,7 +1,5 @@
 """`resplock serve --check` reports on a node without changing anything."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import fcntl

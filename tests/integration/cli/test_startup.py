@@ -1,7 +1,5 @@
 """The short commands start quickly. These tests pin the causes of a slow start, and measure no time."""
 
-from __future__ import annotations
-
 import json
 import re
 import subprocess

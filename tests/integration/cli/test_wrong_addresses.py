@@ -1,7 +1,5 @@
 """What the commands report for addresses that do not lead to the expected server."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

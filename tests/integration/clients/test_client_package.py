@@ -1,7 +1,5 @@
 """The client-only package runs without the server package, also on a Python that is too new for it."""
 
-from __future__ import annotations
-
 import re
 import shutil
 import subprocess

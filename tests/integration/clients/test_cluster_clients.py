@@ -3,8 +3,6 @@
 Also covers the errors that a client gets while there is no leader, and when its command is in doubt.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, closing

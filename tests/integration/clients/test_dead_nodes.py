@@ -1,7 +1,5 @@
 """Topology replies show a dead follower as Redis Cluster and Redis Sentinel show a dead replica."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from pathlib import Path

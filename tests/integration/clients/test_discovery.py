@@ -1,7 +1,5 @@
 """Cluster and Sentinel clients (redis-py, redis-cli) discover a single node and acquire locks on it."""
 
-from __future__ import annotations
-
 import pytest
 import redis
 import redis.asyncio

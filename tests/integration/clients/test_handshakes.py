@@ -3,8 +3,6 @@
 Each step checks what the client needs from the reply. No step may close the connection.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from typing import Any, NamedTuple
 

@@ -1,7 +1,5 @@
 """redis-benchmark, which exits at the first error or unparsable reply."""
 
-from __future__ import annotations
-
 import csv
 
 import pytest

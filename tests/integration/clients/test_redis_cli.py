@@ -1,7 +1,5 @@
 """redis-cli against a real server: the README's tour, connection options and special modes."""
 
-from __future__ import annotations
-
 import json
 import re
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Plain redis-py, sync and asyncio, in RESP2 and RESP3."""
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 from collections.abc import AsyncIterator, Iterator

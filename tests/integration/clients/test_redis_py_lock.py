@@ -1,8 +1,6 @@
 """redis-py's own Lock, sync and asyncio, in both protocols, unchanged: on one node, and on a cluster
 whose leader is killed. The library's own tests of it run under `make compat`."""
 
-from __future__ import annotations
-
 import inspect
 import uuid
 from collections.abc import AsyncIterator

@@ -1,7 +1,5 @@
 """resplock.testing: throwaway clusters and pytest fixtures for applications."""
 
-from __future__ import annotations
-
 import os
 import signal
 import socket

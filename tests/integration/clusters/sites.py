@@ -1,7 +1,5 @@
 """Clusters that run with --auto-join, as under the Helm chart."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Any
 

@@ -1,7 +1,5 @@
 """--auto-join and --initial-token: scaling, lost volumes, restores and reinstalls without RAFT.ADD."""
 
-from __future__ import annotations
-
 import shutil
 import time
 from collections.abc import Iterable

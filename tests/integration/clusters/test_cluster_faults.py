@@ -6,8 +6,6 @@ is held twice. For a longer or different campaign, run:
 RESPLOCK_FAULT_ROUNDS=500 RESPLOCK_FAULT_SEED=7 pytest tests/integration/clusters -k campaign
 """
 
-from __future__ import annotations
-
 import os
 import random
 import shutil

@@ -1,7 +1,5 @@
 """Duplicate node IDs, wrong settings, nodes of other clusters and garbage do not disrupt a cluster."""
 
-from __future__ import annotations
-
 import json
 import random
 import socket

@@ -1,7 +1,5 @@
 """Restarts, leadership transfers and membership changes under load. `Trial` checks each history."""
 
-from __future__ import annotations
-
 import random
 import socket
 

@@ -4,8 +4,6 @@ Clients reach every node throughout, and `Trial` checks each history. RESPLOCK_F
 RESPLOCK_FAULT_SEED select a longer or different campaign.
 """
 
-from __future__ import annotations
-
 import os
 import random
 from collections.abc import Iterator

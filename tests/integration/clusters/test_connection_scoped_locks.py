@@ -1,7 +1,5 @@
 """The connection of an ONCLOSE RELEASE holder closes before a rival is granted its lock, and only then."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A majority of the nodes loses acknowledged entries: no token repeats, and the advised commands work."""
 
-from __future__ import annotations
-
 import re
 import shlex
 import shutil

@@ -1,7 +1,5 @@
 """--stop-wait and --auto-remove, with a password and TLS."""
 
-from __future__ import annotations
-
 import signal
 
 import pytest

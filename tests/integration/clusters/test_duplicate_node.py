@@ -1,7 +1,5 @@
 """A clone of a node's machine boots beside the original, in a network namespace of its own."""
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """Volumes from an earlier cluster do not revive it, and one stray node does not stop the real cluster."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -6,8 +6,6 @@ RESPLOCK_FAILOVER_ROUNDS makes a campaign for redis-py, ioredis, go-redis and Pr
     RESPLOCK_FAILOVER_ROUNDS=100 pytest tests/integration/clusters/test_failovers.py -rP
 """
 
-from __future__ import annotations
-
 import os
 import sys
 

@@ -1,7 +1,5 @@
 """A new cluster serves only at the feature level that all its founders support."""
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from resplock import levels

@@ -1,7 +1,5 @@
 """The health states that a node reports while it cannot serve."""
 
-from __future__ import annotations
-
 from tests.framework.cluster import ClusterNode
 from tests.framework.fixtures import MakeCluster
 from tests.framework.process import COMMAND, run

@@ -1,7 +1,5 @@
 """Clients that still reach a node after it has lost its peers, or was removed."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Leader priorities on real servers: transfers under load, cut links, the setting, and older releases."""
 
-from __future__ import annotations
-
 import json
 import random
 import signal

@@ -1,7 +1,5 @@
 """Real nodes keep serving while a sync is pending, and step aside if it hangs."""
 
-from __future__ import annotations
-
 import signal
 from collections.abc import Iterator
 from pathlib import Path

@@ -3,8 +3,6 @@
 Nodes know each other by host names, which resolve to the current addresses.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 

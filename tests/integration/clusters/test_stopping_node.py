@@ -1,7 +1,5 @@
 """The graceful shutdown of a cluster node leaves no command in doubt."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from threading import Thread
 

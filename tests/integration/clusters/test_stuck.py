@@ -3,8 +3,6 @@
 The error is injected by a wrapper that replaces a handler before it runs the server.
 """
 
-from __future__ import annotations
-
 import re
 import sys
 from threading import Thread

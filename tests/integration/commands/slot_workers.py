@@ -3,8 +3,6 @@
 usage: python -m tests.integration.commands.slot_workers FILE SEED PORT...
 """
 
-from __future__ import annotations
-
 import random
 import sys
 import threading

@@ -1,7 +1,5 @@
 """The introspection and administration commands that Redis tools use, called through redis-py."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

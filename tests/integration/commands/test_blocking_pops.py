@@ -1,7 +1,5 @@
 """Blocking pops on a real cluster: FIFO order across nodes, and no lost items when a waiter disappears."""
 
-from __future__ import annotations
-
 import itertools
 import threading
 from collections.abc import Callable, Iterator

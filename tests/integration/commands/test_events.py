@@ -1,7 +1,5 @@
 """Lock events over real sockets: Pub/Sub, LOCK.WATCH, failovers, and subscribers that miss events."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from collections.abc import Iterator

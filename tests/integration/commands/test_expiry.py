@@ -1,7 +1,5 @@
 """Locks expire at their TTL: never early, never visible afterwards, and without any client activity."""
 
-from __future__ import annotations
-
 import statistics
 from collections.abc import Callable
 

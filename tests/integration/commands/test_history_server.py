@@ -1,7 +1,5 @@
 """LOCK.HISTORY and LOCK.WAITS on real servers: permissions, metrics, older releases and restores."""
 
-from __future__ import annotations
-
 import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The keyspace events of every write command, compared with those of a real Redis."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Iterator
 from contextlib import closing, suppress

@@ -1,7 +1,5 @@
 """The largest values on a real server: in replies, messages, diagnostics, a restart and a backup."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """ONCLOSE RELEASE requests that a paused follower submits after their connections have closed."""
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Iterator
 

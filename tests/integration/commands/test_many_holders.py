@@ -1,7 +1,5 @@
 """Thousands of holders of one lock do not stall the cluster."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.framework.cluster import Cluster

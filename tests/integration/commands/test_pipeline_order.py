@@ -1,7 +1,5 @@
 """One connection's commands take effect, and get their replies, in the order in which they were sent."""
 
-from __future__ import annotations
-
 import random
 import re
 from collections.abc import Iterator

@@ -4,8 +4,6 @@ The calls below run in order, once in RESP2 and once in RESP3. Replies that a he
 produce are listed with the reason, and must not occur.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 

@@ -1,7 +1,5 @@
 """`--retry-safe-prefix` lets a client repeat a SET NX whose reply was lost."""
 
-from __future__ import annotations
-
 import redis
 
 from tests.framework.fixtures import MakeCluster

@@ -1,7 +1,5 @@
 """Scripts and transactions that free a lock with a waiter, on a real cluster."""
 
-from __future__ import annotations
-
 import pytest
 import redis
 

@@ -5,8 +5,6 @@ For a longer campaign, run:
 RESPLOCK_NUMBERS_ROUNDS=20 pytest tests/integration/commands/test_semaphore_slots.py
 """
 
-from __future__ import annotations
-
 import os
 import random
 import signal

@@ -1,7 +1,5 @@
 """MULTI, EXEC and WATCH: compared with redis-server, through redis-py, and during failovers."""
 
-from __future__ import annotations
-
 import random
 import socket
 import threading

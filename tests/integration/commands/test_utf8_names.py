@@ -1,7 +1,5 @@
 """Printable UTF-8 in names stays readable in errors, the log and commands. Everything else is escaped."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """Wait queues on real servers: grant order, disconnects, and node or leader failures."""
 
-from __future__ import annotations
-
 import select
 import signal
 import threading

@@ -1,7 +1,5 @@
 """Run a program on this process's build. See `comparing`."""
 
-from __future__ import annotations
-
 import hashlib
 import sys
 import traceback

@@ -1,7 +1,5 @@
 """The simulator. Its report includes a digest of every message, entry, outcome and event."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from tests.simulation.sim.simulation import simulate

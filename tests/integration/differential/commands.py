@@ -1,7 +1,5 @@
 """Random client calls, with the resulting operations, state machine results and encoded replies."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterator
 from functools import cache

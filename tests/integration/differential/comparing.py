@@ -1,7 +1,5 @@
 """Run a program on both builds, in separate processes, and find the first difference."""
 
-from __future__ import annotations
-
 import argparse
 import subprocess
 import sys

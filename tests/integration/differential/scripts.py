@@ -1,7 +1,5 @@
 """Random Lua scripts, with their replies, the commands that they call, and their step counts."""
 
-from __future__ import annotations
-
 import random
 import re
 from collections.abc import Iterator, Sequence

@@ -5,8 +5,6 @@ snapshot. Entries continue to be applied while a snapshot is encoded, and the sn
 at its start.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterator, Sequence
 from functools import cache

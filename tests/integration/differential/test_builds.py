@@ -1,7 +1,5 @@
 """A few seeds of each program; `python -m tests.integration.differential` runs many."""
 
-from __future__ import annotations
-
 import pytest
 
 from resplock import compiled

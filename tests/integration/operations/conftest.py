@@ -1,7 +1,5 @@
 """The browser of the console's tests."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

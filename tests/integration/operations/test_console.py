@@ -1,7 +1,5 @@
 """The console with real nodes: in a browser, and over HTTP."""
 
-from __future__ import annotations
-
 import re
 import time
 from collections.abc import Iterator

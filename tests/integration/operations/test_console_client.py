@@ -1,7 +1,5 @@
 """The console's cluster client. This is not in test_console.py, whose browser occupies the event loop."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import socket

@@ -1,7 +1,5 @@
 """The console in an incident: revoked users, hung and partitioned nodes, and a reverse proxy."""
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

@@ -1,7 +1,5 @@
 """What the console shows about a lock, and that its search finds what it shows."""
 
-from __future__ import annotations
-
 import re
 import time
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """The files in deploy/, checked with a real Prometheus where they concern it."""
 
-from __future__ import annotations
-
 import json
 import re
 import shutil

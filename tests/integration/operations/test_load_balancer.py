@@ -1,7 +1,5 @@
 """HAProxy in front of a cluster, with the settings that the documentation shows."""
 
-from __future__ import annotations
-
 import re
 import shutil
 import subprocess

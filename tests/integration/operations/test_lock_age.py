@@ -1,7 +1,5 @@
 """The age of the oldest held lock: the metric, and the command with which its runbook finds that lock."""
 
-from __future__ import annotations
-
 import time
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """--metrics-port: Prometheus metrics and health probes."""
 
-from __future__ import annotations
-
 import platform
 
 import resplock

@@ -1,7 +1,5 @@
 """The documentation: its commands do what it shows when they are run as written."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The Redis exporter for Prometheus derives correct metrics from INFO."""
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """A cluster with one certificate per node, where client certificates come from the same CA."""
 
-from __future__ import annotations
-
 import json
 import signal
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """No command shows a restricted user a key name outside its patterns, except as in spec/access-rules.md."""
 
-from __future__ import annotations
-
 import random
 from contextlib import ExitStack
 

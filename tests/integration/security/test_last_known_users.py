@@ -1,7 +1,5 @@
 """A node that cannot serve never accepts a password whose revocation it has applied or committed."""
 
-from __future__ import annotations
-
 import shutil
 import sys
 

@@ -1,7 +1,5 @@
 """An administrator's password protects the peer port, and never locks a healthy cluster out of itself."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 import signal

@@ -1,7 +1,5 @@
 """`max-locks` and `max-waiters` on followers, whose state lags behind their replies."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

@@ -1,7 +1,5 @@
 """The `requirepass` setting: when it applies, and that other users of the machine cannot read it."""
 
-from __future__ import annotations
-
 import subprocess
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Teams with disjoint key patterns that use the same owner names and REQUEST IDs."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack
 

@@ -8,8 +8,6 @@ The first class has the cases of Redis 7.2's tests/unit/tls.tcl, each under its 
   tests/unit/server/peers/test_tls.py.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import signal

@@ -1,7 +1,5 @@
 """TLS in a cluster: between nodes, and the addresses that TLS clients are given."""
 
-from __future__ import annotations
-
 import re
 import socket
 import ssl

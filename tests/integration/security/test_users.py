@@ -1,7 +1,5 @@
 """ACL users in a cluster: a change takes effect on every node, immediately and permanently."""
 
-from __future__ import annotations
-
 import subprocess
 import time
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Users from a file: rotation, stale and bad files, new and restored clusters, and upgrades."""
 
-from __future__ import annotations
-
 import signal
 import threading
 from collections.abc import Iterator

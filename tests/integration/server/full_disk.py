@@ -1,7 +1,5 @@
 """A workload that fills the disk of a server whose file size is limited."""
 
-from __future__ import annotations
-
 from tests.framework.process import ServerProcess
 from tests.framework.wire import ConnectionClosed, by_field
 

@@ -1,7 +1,5 @@
 """A failed assertion exits the process, or makes the node stuck if it is applying a command."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import threading

@@ -1,7 +1,5 @@
 """A running node whose data directory is deleted or moved stops serving, but can still be backed up."""
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import Callable
 from pathlib import Path

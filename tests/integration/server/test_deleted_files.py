@@ -9,8 +9,6 @@ correct outcomes, whatever the file:
   recovers every acknowledged write.
 """
 
-from __future__ import annotations
-
 import itertools
 import re
 import time

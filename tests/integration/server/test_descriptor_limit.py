@@ -1,7 +1,5 @@
 """Under a hard limit on open files, connections to any port leave the node the descriptors that it needs."""
 
-from __future__ import annotations
-
 import resource
 import socket
 import struct

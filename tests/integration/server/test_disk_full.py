@@ -1,7 +1,5 @@
 """When a write to the disk fails, the server exits with a message and loses no acknowledged write."""
 
-from __future__ import annotations
-
 import resource
 
 import pytest

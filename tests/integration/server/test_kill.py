@@ -5,8 +5,6 @@ For a longer or different campaign, run:
 RESPLOCK_KILL_ROUNDS=1000 RESPLOCK_KILL_SEED=7 pytest tests/integration/server/test_kill.py -k any_moment
 """
 
-from __future__ import annotations
-
 import os
 import random
 import shutil

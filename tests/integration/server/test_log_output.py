@@ -1,7 +1,5 @@
 """A server keeps working if its log output is on a full disk, or is a pipe that is not being read."""
 
-from __future__ import annotations
-
 import json
 import resource
 import sys

@@ -1,7 +1,5 @@
 """A server at its memory limit, as applications and operators see it."""
 
-from __future__ import annotations
-
 import json
 import re
 import signal

@@ -1,7 +1,5 @@
 """A Python that was built without an optional standard module works, or names the module."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

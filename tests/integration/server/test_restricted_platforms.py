@@ -3,8 +3,6 @@
 Both restrictions are imitated, by code that runs when the node's Python starts.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """A failed start exits with status 1 and one actionable message, and leaves the data unchanged."""
 
-from __future__ import annotations
-
 import json
 import shutil
 import socket

@@ -1,7 +1,5 @@
 """Graceful shutdown: the exit status is 0, committed commands get their replies, and nothing is lost."""
 
-from __future__ import annotations
-
 import random
 import signal
 from collections.abc import Callable

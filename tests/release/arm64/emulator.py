@@ -3,8 +3,6 @@
 QEMU is named on each command line, so nothing is registered with the kernel's binfmt_misc.
 """
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 import sys

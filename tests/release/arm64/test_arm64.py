@@ -1,7 +1,5 @@
 """An ARM64 node computes the same state as x86-64 nodes, and as every release did."""
 
-from __future__ import annotations
-
 import platform
 import shlex
 import subprocess

@@ -4,8 +4,6 @@ This module imports nothing from the tests, so that it runs with the source of a
 covered automatically, and field values are chosen by field name.
 """
 
-from __future__ import annotations
-
 import ast
 import hashlib
 import random

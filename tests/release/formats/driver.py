@@ -5,8 +5,6 @@ snapshots and writes a `Loaded` for each. It imports nothing from the tests, and
 what it uses, so that it runs with the source of any release.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Iterator
 from contextlib import ExitStack

@@ -1,7 +1,5 @@
 """Write a sequence of commands once, and turn it into a log for each release."""
 
-from __future__ import annotations
-
 import shlex
 from functools import cache
 from typing import NamedTuple

@@ -7,8 +7,6 @@ identified by its path of tags and positions, and not by its name: `t1.5.2` is t
 in the sixth field of the operation with tag 1.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

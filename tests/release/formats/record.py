@@ -5,8 +5,6 @@ usage: .venv/bin/python -m tests.release.formats.record VERSION
 The release runs from its own source, at the commit in `releases.COMMITS`.
 """
 
-from __future__ import annotations
-
 import lzma
 import os
 import random

@@ -6,8 +6,6 @@ The current code only prepares the logs. The expected results come from each rel
 recording again cannot make a missing level check pass.
 """
 
-from __future__ import annotations
-
 import argparse
 import lzma
 import os

@@ -10,8 +10,6 @@ program writes only the missing archives.
     upgraded    no snapshot, and a log that every release from 0.1.0 to 0.11.0 has continued in turn
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 import shlex

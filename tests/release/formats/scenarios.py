@@ -5,8 +5,6 @@ A scenario has the name of its flag in `LegacyRules`. Its results are recorded f
     .venv/bin/python -m tests.release.formats.recordings scenarios
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from msgspec.structs import replace

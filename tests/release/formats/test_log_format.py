@@ -1,7 +1,5 @@
 """Every addition to the log format declares a feature level, and nothing that was released changes."""
 
-from __future__ import annotations
-
 from typing import Annotated, Any
 
 import msgspec

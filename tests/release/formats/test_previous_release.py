@@ -1,7 +1,5 @@
 """The previous release installs today's snapshots, and computes the same digests during an upgrade."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

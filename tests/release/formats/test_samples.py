@@ -1,7 +1,5 @@
 """Today's server opens each release's data directory and backup, with the contents that it reported."""
 
-from __future__ import annotations
-
 import json
 import lzma
 import shutil

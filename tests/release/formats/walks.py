@@ -1,7 +1,5 @@
 """Random logs that aim at no particular rule, and so can reveal a change that was given no flag."""
 
-from __future__ import annotations
-
 import random
 from unittest import mock
 

@@ -1,7 +1,5 @@
 """A user's machine: a clone of the repository, installers with their own caches, and one installation."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

@@ -1,7 +1,5 @@
 """A project ships the client-only package and tests with `resplock-testing`, as docs/installing.md shows."""
 
-from __future__ import annotations
-
 import re
 import sys
 from pathlib import Path

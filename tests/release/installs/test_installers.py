@@ -3,8 +3,6 @@
 The compiled build is cut down to one small module.
 """
 
-from __future__ import annotations
-
 import socket
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """`make` and the build hooks use only a Python that can run the server, or say why they cannot."""
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

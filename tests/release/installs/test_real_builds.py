@@ -4,8 +4,6 @@ Run the history's tests on the oldest supported SQLite.
 Each compiled build takes minutes, so only `make installs` runs this file.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

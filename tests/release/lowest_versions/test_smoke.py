@@ -1,7 +1,5 @@
 """The server, the client, the tools and the console work with TLS and a password on the lowest versions."""
 
-from __future__ import annotations
-
 import json
 import shlex
 import subprocess

@@ -1,7 +1,5 @@
 """An upgrade from release 0.5.0, whose defaults did not depend on the size of the disk."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

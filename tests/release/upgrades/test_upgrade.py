@@ -4,8 +4,6 @@ The drills run under load. `Trial` checks that the clients' history is lineariza
 grant is lost, and that fencing tokens keep increasing. With `-s`, each drill prints its number of grants.
 """
 
-from __future__ import annotations
-
 import random
 import re
 import subprocess

@@ -1,7 +1,5 @@
 """The schedule, the aging, the tables and the command line of bench.deployed."""
 
-from __future__ import annotations
-
 import argparse
 import signal
 import sys

@@ -1,7 +1,5 @@
 """The delayed syncs and the open loop of bench.deployed, on a real server."""
 
-from __future__ import annotations
-
 import argparse
 import shutil
 import sys

@@ -1,7 +1,5 @@
 """The comparison with redis-py's own locks runs, and shows a ratio for each kind."""
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 

@@ -1,7 +1,5 @@
 """The memory estimate tracks resident memory, for each kind of data."""
 
-from __future__ import annotations
-
 import sys
 
 import pytest

@@ -1,7 +1,5 @@
 """The generated tables and chart."""
 
-from __future__ import annotations
-
 import argparse
 from pathlib import Path
 from xml.etree import ElementTree

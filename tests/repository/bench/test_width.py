@@ -1,7 +1,5 @@
 """bench.width: its load generator, its recordings and its tables."""
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Synthetic results of the endurance benchmark."""
 
-from __future__ import annotations
-
 from bench.endurance.timeline import Sample, Timeline
 
 FLAT = {

@@ -5,8 +5,6 @@ cluster, and on histories that were made up or forged.
 every test with faults; see `cluster_load`.
 """
 
-from __future__ import annotations
-
 import random
 import shutil
 from collections.abc import Callable, Iterator

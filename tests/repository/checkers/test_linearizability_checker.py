@@ -1,7 +1,5 @@
 """The linearizability checker accepts valid histories and rejects forged ones."""
 
-from __future__ import annotations
-
 import random
 from dataclasses import replace
 from math import inf

@@ -3,8 +3,6 @@
 The basic cases are in test_linearizability_checker.py.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """The controls of `outage_watch`: it fails if a procedure loses the quorum or a lock."""
 
-from __future__ import annotations
-
 import pytest
 import redis
 

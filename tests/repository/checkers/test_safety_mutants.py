@@ -4,8 +4,6 @@ Each mutant meets the one fault that exposes it. In `make checkers`, those of th
 to fail the shortest run of the command line.
 """
 
-from __future__ import annotations
-
 import re
 import subprocess
 import sys

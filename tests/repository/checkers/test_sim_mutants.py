@@ -1,7 +1,5 @@
 """Each mutant is detected by its recorded seed, and that seed passes without the mutant."""
 
-from __future__ import annotations
-
 import zlib
 from collections.abc import Iterator
 from pathlib import Path

@@ -3,8 +3,6 @@
 In `make checkers`, porcupine must reach each verdict too.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from math import inf
 from typing import Any

@@ -9,8 +9,6 @@ marked `> `, or else the first, is measured; the others keep the state the same 
     @name                  a value that the workload has stored
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import NamedTuple
 

@@ -4,8 +4,6 @@ The fastest of a few runs would miss a cost that builds up between two resizes, 
 entries at the start of a dict. These cases therefore average over one replacement of all entries.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 from typing import NamedTuple

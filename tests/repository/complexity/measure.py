@@ -12,8 +12,6 @@ include parsing and the reply, so growth of a few microseconds, such as moving 1
 constant. The exit status is 1 if there is a mismatch, or a command that the table does not cover.
 """
 
-from __future__ import annotations
-
 import argparse
 import gc
 import re

@@ -1,7 +1,5 @@
 """The in-process server on which `tests.repository.complexity.measure` runs its cases."""
 
-from __future__ import annotations
-
 import re
 import shlex
 import time

@@ -1,7 +1,5 @@
 """The eviction cases reach a full cache, and the mean hold times evict in constant time."""
 
-from __future__ import annotations
-
 import pytest
 
 from resplock import limits

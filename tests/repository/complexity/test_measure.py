@@ -1,7 +1,5 @@
 """The complexity benchmark covers every command, and reads the documented complexity correctly."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.repository.complexity import measure

@@ -10,8 +10,6 @@ mypy supplies the reads whose type is narrower than the attribute's declaration.
 other code can run between the narrowing and the read, unless only constructors assign the attribute.
 """
 
-from __future__ import annotations
-
 import ast
 import os
 from collections.abc import Iterable, Iterator

@@ -1,7 +1,5 @@
 """`make run` compiles in the background. The server, the compiler and pip are stand-ins."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import signal

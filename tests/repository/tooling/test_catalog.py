@@ -1,7 +1,5 @@
 """The gates run every test, judging by the pytest commands that `make --dry-run` prints for them."""
 
-from __future__ import annotations
-
 import os
 import re
 import shlex

@@ -1,7 +1,5 @@
 """The runner of CI, the release check and the nightly set, with small gates in a temporary repository."""
 
-from __future__ import annotations
-
 import fcntl
 import subprocess
 import sys

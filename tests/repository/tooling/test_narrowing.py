@@ -1,7 +1,5 @@
 """No compiled module reads a narrowed attribute after a call that has not been reviewed."""
 
-from __future__ import annotations
-
 import re
 import tomllib
 from pathlib import Path

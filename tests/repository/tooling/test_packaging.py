@@ -1,7 +1,5 @@
 """The parts of the package and image builds that need no build: pins, license notices, the SBOM and FROM."""
 
-from __future__ import annotations
-
 import json
 import re
 import subprocess

@@ -1,7 +1,5 @@
 """The `tiers` and `timing` plugins, in a small project of their own."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 import sys

@@ -15,8 +15,6 @@ spec/recovery-rules.md. A step that breaks one of `RaftSpace.assumptions` is not
 from the messages and reports, never from what the restored node has concluded.
 """
 
-from __future__ import annotations
-
 import functools
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass

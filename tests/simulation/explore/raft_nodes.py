@@ -4,8 +4,6 @@ A state is the pickled core with its disk, so no field can be left out by mistak
 pickled, so this needs the pure-Python build.
 """
 
-from __future__ import annotations
-
 import hashlib
 import io
 import pickle

@@ -1,7 +1,5 @@
 """Breadth-first search of a state space. Pure and deterministic: no bound depends on time."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Hashable, Iterable, Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Shallow searches of real Raft cores, and controls that the searches must detect."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

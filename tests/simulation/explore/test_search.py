@@ -1,7 +1,5 @@
 """The breadth-first search and its report, on a counter that can be incremented and doubled."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 

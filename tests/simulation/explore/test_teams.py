@@ -4,8 +4,6 @@ Two users have disjoint keys, and use the same owners and REQUEST IDs. Each sequ
 machine, and on one for each team, which skips the other team's commands.
 """
 
-from __future__ import annotations
-
 from itertools import product
 
 import pytest

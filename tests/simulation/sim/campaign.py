@@ -3,8 +3,6 @@
 Without --start, the range begins at a random seed, so that every campaign explores new runs.
 """
 
-from __future__ import annotations
-
 import argparse
 import gc
 import hashlib

@@ -5,8 +5,6 @@ other when all are enabled. Each optional feature is drawn from its own random s
 not change the runs that do not use it.
 """
 
-from __future__ import annotations
-
 import random
 from dataclasses import dataclass, field, replace
 

@@ -1,7 +1,5 @@
 """Feed a checker with scripted log entries, without a simulation."""
 
-from __future__ import annotations
-
 from resplock import levels
 from resplock.operations import Senders
 from resplock.state.table import LockTable

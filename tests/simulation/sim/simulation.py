@@ -5,8 +5,6 @@ within a bounded time (liveness). Finally the clients stop, and all replicas mus
 is consistent with the clients' history. Some runs first demand liveness with `slow_disks` or `slow_links`.
 """
 
-from __future__ import annotations
-
 import random
 from collections import Counter
 from collections.abc import Callable, Iterator

@@ -5,8 +5,6 @@ of another constant in `resplock`. It must be neither `Final` nor imported by na
 both builds. `tests/unit/limits` checks that.
 """
 
-from __future__ import annotations
-
 import importlib
 from types import ModuleType
 

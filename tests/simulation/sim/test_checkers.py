@@ -1,7 +1,5 @@
 """Scripted situations that the simulator's checkers must judge correctly, independent of any seed."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from types import SimpleNamespace
 

@@ -1,7 +1,5 @@
 """Simulator runs with forwarding under disrupted links and leadership, and controls for the final checks."""
 
-from __future__ import annotations
-
 from collections import Counter
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """The joining simulator finds no violation in the real code, and finds each of its mutants."""
 
-from __future__ import annotations
-
 from collections import Counter
 from itertools import chain
 

@@ -1,7 +1,5 @@
 """The simulator's linearizability checker accepts valid lock histories and rejects invalid ones."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

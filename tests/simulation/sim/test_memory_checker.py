@@ -1,7 +1,5 @@
 """The memory limit's checker tells overdue expiries from a command's effect, and new voters from old ones."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 import pytest

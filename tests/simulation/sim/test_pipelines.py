@@ -1,7 +1,5 @@
 """Pipelines keep their order on the server's own links and connections, and each control does not."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 import pytest

@@ -1,7 +1,5 @@
 """The real Python client violates no belief oracle in the simulator, and each control does."""
 
-from __future__ import annotations
-
 import gc
 import weakref
 from collections import Counter

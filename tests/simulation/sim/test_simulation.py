@@ -1,7 +1,5 @@
 """The simulator on fixed seeds, and checks that its runs cover what its invariants are about."""
 
-from __future__ import annotations
-
 import os
 import re
 import subprocess

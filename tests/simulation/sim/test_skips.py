@@ -1,7 +1,5 @@
 """The checks allow replicas to differ in a skipped command until its SKIP entry, and no longer."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """Runs with lowered limits violate no invariant, and do reach those limits."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.simulation.sim.environment.world import S

@@ -1,7 +1,5 @@
 """The fixture for narrated golden scenarios."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 

@@ -4,8 +4,6 @@ The pods run the real `Formation`, `AutoJoin`, `RivalCheck`, handshake checks an
 chooses when a round runs and which probes get a reply, so the pods' own timers never fire.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from resplock.errors import CommandError

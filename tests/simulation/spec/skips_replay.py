@@ -4,8 +4,6 @@ The model leaves Raft out, so the replay plays Raft's part: it appends entries t
 raises its commit index. Everything else is the node's own decision.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from typing import Any, NamedTuple
 

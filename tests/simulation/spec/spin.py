@@ -6,8 +6,6 @@ a missing tool all raise `SpinError`. Nothing depends on time, so results are th
 A model prints one *event* per line, as `@name argument...`. `spec/common.h` defines `require` and `witness`.
 """
 
-from __future__ import annotations
-
 import atexit
 import functools
 import os

@@ -5,8 +5,6 @@ The replay plays the runtime: it exchanges reports, and stores the watermarks an
 elections, and would hide the votes that the rules must deny.
 """
 
-from __future__ import annotations
-
 import copy
 from collections.abc import Callable, Iterator
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """spec/formation.pml holds, each of its switches breaks it, and the real nodes make its decisions."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import cache
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """The model of skipped commands (`spec/skips.pml`): its properties, its switches, and its tie to the code."""
 
-from __future__ import annotations
-
 import functools
 from collections.abc import Callable
 from typing import Any, NamedTuple

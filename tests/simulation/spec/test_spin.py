@@ -1,7 +1,5 @@
 """The harness finds what a model contains, and fails whenever a search proves nothing."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Stale and wiped disks: check `spec/stale_disk.pml`, and tie it to the real `RaftCore`."""
 
-from __future__ import annotations
-
 import functools
 from collections.abc import Callable
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """The configuration file: accepted encodings and syntax, and the errors for invalid files."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

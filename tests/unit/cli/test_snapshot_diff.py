@@ -1,7 +1,5 @@
 """What `resplock compare` finds in the snapshots of nodes."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 
 import pytest

@@ -1,7 +1,5 @@
 """The output of `resplock status`, built from the members' replies."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """A fake cluster for the console tests, with canned replies."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Sequence
 from typing import Any

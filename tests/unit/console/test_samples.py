@@ -1,5 +1,3 @@
-from __future__ import annotations
-
 from resplock.console.samples import RATES, SAMPLES_MAX, Sample, Samples
 
 

@@ -1,7 +1,5 @@
 """The relations between limits that the code relies on. They hold for real and for simulated values."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from resplock import limits

@@ -1,7 +1,5 @@
 """Finds the limits that the source defines and reads."""
 
-from __future__ import annotations
-
 import ast
 from functools import cache
 from pathlib import Path

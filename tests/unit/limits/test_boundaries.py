@@ -1,7 +1,5 @@
 """Each limit that has a probe takes effect at exactly its value."""
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 import sys

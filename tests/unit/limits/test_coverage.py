@@ -1,7 +1,5 @@
 """Some test reaches each size and count in `resplock.limits`, and the relations between them hold."""
 
-from __future__ import annotations
-
 import ast
 import re
 import tomllib

@@ -1,7 +1,5 @@
 """Each limit is in the right module, and those that nodes must agree on keep their values."""
 
-from __future__ import annotations
-
 import re
 import tomllib
 from pathlib import Path

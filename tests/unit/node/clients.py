@@ -1,7 +1,5 @@
 """Clients and operators of the test nodes in `servers`: the requests that they send, and their results."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 

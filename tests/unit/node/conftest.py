@@ -1,7 +1,5 @@
 """Fixtures for tests with several nodes."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.unit.node.poison import Bug

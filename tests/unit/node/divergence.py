@@ -1,7 +1,5 @@
 """Nodes that run consistency checks, and a way to make one of them diverge."""
 
-from __future__ import annotations
-
 from resplock.operations import ListPush, SetString
 from tests.unit.node.servers import Server, Trio, acquire, name
 

@@ -1,7 +1,5 @@
 """Poison entries: commands that raise when they are applied, and the cluster's recovery from them."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,8 +1,6 @@
 """Test nodes: the real Raft core and state machine, with an in-memory log and a simulated clock and
 network."""
 
-from __future__ import annotations
-
 import random
 from collections import deque
 from collections.abc import Callable, Sequence

@@ -1,7 +1,5 @@
 """A follower that is behind: how much it keeps in memory, and whether it is ready."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from unittest.mock import Mock
 

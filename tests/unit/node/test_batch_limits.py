@@ -1,7 +1,5 @@
 """Log entries and forwarded messages just below, at and above their count and byte limits."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Links that break and reconnect under one leader, together with waits, disconnects and ACL changes."""
 
-from __future__ import annotations
-
 import pytest
 
 from resplock import levels

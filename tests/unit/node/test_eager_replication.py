@@ -1,7 +1,5 @@
 """A blocked WAIT makes the leader send entries to all followers, instead of only to a quorum."""
 
-from __future__ import annotations
-
 from resplock import limits
 from tests.unit.node.servers import Caller, Trio, acquire, led_by_n1
 

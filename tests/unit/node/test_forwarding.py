@@ -1,7 +1,5 @@
 """Commands sent to a follower: forwarding, redirection, and leader changes."""
 
-from __future__ import annotations
-
 import pytest
 from msgspec.structs import replace
 

@@ -3,8 +3,6 @@
 A new cluster starts at the first feature level.
 """
 
-from __future__ import annotations
-
 from resplock import levels
 from resplock.limits import CLOCK_TOKEN_MAX
 from resplock.node import NotReadyReason, NotReadySource

@@ -1,7 +1,5 @@
 """How much of the log a leader retains for lagging members."""
 
-from __future__ import annotations
-
 import pytest
 
 from resplock import limits

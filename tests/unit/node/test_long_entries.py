@@ -2,8 +2,6 @@
 and reads may be confirmed.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from resplock import limits

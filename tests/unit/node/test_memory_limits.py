@@ -1,7 +1,5 @@
 """How the voters' memory limits get into the log."""
 
-from __future__ import annotations
-
 import pytest
 from msgspec.structs import replace
 

@@ -1,7 +1,5 @@
 """The wire format of node messages, their size limits, and malformed input."""
 
-from __future__ import annotations
-
 import random
 
 import msgspec

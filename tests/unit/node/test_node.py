@@ -1,7 +1,5 @@
 """A node as the runtime drives it: batches, the clock, reads, leadership, limits and snapshots."""
 
-from __future__ import annotations
-
 from collections import deque
 from itertools import pairwise
 from typing import Any

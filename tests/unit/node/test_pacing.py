@@ -1,7 +1,5 @@
 """The decisions of `Pacing`. See also `test_node` for batching, and `test_eager_replication`."""
 
-from __future__ import annotations
-
 import pytest
 
 from resplock import limits

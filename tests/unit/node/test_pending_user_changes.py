@@ -1,7 +1,5 @@
 """The users at the end of a log that a restarted node has not applied."""
 
-from __future__ import annotations
-
 import pytest
 
 from resplock import limits

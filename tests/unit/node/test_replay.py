@@ -1,7 +1,5 @@
 """A long log is replayed incrementally, so a restarting node stays responsive."""
 
-from __future__ import annotations
-
 import pytest
 
 from resplock import limits

@@ -4,8 +4,6 @@ Once a change is acknowledged, no command that any node checked under the old ru
 command is lost or executed twice as a result.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from resplock.node.messages import AclOutdated, ForwardCommands, NodeMessage, NotProposed

@@ -3,8 +3,6 @@
 Commands and queries that are sent after that must not run under the old permissions (I15).
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 import pytest

@@ -11,8 +11,6 @@ lost, duplicated or reordered. Only synced writes survive `crash`. Every message
     assert cluster.core("n2").commit_index == cluster.core("n1").commit_index
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable, Container, Iterable
 

@@ -1,7 +1,5 @@
 """An in-memory `LogReader` in which exactly the synced writes survive a crash."""
 
-from __future__ import annotations
-
 from bisect import bisect_left
 
 from resplock.raft.entries import Configuration, Entry, HardState, SnapshotMeta

@@ -2,8 +2,6 @@
 test.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from resplock.raft.core import RaftCore

@@ -4,8 +4,6 @@ A run first injects faults, checking safety at every step. Then all faults are h
 converge to one leader and one log within a bounded time.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable
 

@@ -24,8 +24,6 @@ write their batches, send messages and apply entries.
     show n1 | show | flying | log n1
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 
 from resplock.raft import configurations

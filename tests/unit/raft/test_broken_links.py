@@ -1,7 +1,5 @@
 """Reactions to broken links: early pre-votes, and restarted peers."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

@@ -1,7 +1,5 @@
 """A degraded server, whose state machine is unusable, still votes and acknowledges, but avoids leading."""
 
-from __future__ import annotations
-
 import pytest
 
 from resplock.limits import DEGRADED_CAMPAIGN_TIMEOUTS

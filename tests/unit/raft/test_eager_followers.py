@@ -1,7 +1,5 @@
 """With `quorum_first`, a quorum of followers gets new entries immediately, and the rest on the next tick."""
 
-from __future__ import annotations
-
 import pytest
 
 from resplock.raft.messages import AppendRequest

@@ -1,7 +1,5 @@
 """Elections. Section numbers refer to the Raft paper (extended version), unless marked as the thesis."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

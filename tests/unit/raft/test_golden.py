@@ -4,8 +4,6 @@ After an intended change, run `python -m pytest tests/unit/raft/test_golden.py -
 diff.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

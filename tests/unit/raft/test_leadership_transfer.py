@@ -1,7 +1,5 @@
 """Leadership transfer (thesis 3.10)."""
 
-from __future__ import annotations
-
 import pytest
 
 from resplock.raft.configurations import ChangeRejection, with_learner, without_member

@@ -1,7 +1,5 @@
 """A leader's lease (thesis 6.4.1)."""
 
-from __future__ import annotations
-
 import pytest
 
 from resplock.errors import ConfigError

@@ -1,7 +1,5 @@
 """The log in memory and on disk."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

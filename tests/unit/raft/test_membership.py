@@ -1,7 +1,5 @@
 """Membership changes (thesis chapter 4)."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

@@ -1,7 +1,5 @@
 """The wire format, and how the core handles messages that no correct peer would send."""
 
-from __future__ import annotations
-
 import random
 from typing import Any
 

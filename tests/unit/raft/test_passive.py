@@ -3,8 +3,6 @@
 They accept what a leader sends, but neither campaign nor vote until the log or a snapshot adds them.
 """
 
-from __future__ import annotations
-
 import random
 
 from resplock.raft.config import RaftConfig

@@ -1,7 +1,5 @@
 """What a server may do while a sync is pending, and what waits for that sync or the next one."""
 
-from __future__ import annotations
-
 import pytest
 
 from resplock.raft.entries import Entry, EntryKind, HardState, SnapshotMeta

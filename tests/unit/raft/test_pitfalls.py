@@ -4,8 +4,6 @@ Each has a test in this directory whose docstring cites it as "Pitfall N", and a
 none is missing. Pitfalls of the runtime and the clients are tested with those layers.
 """
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Random fault schedules, checked for safety throughout and for recovery at the end."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

@@ -1,7 +1,5 @@
 """Linearizable reads (thesis 6.4)."""
 
-from __future__ import annotations
-
 from resplock.raft.configurations import without_member
 from resplock.raft.messages import Heartbeat, HeartbeatReply
 from resplock.raft.reads import ReadQueue

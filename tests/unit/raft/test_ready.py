@@ -1,7 +1,5 @@
 """The contents and order of a Ready."""
 
-from __future__ import annotations
-
 import pytest
 
 from resplock.raft.entries import Entry, EntryKind, HardState

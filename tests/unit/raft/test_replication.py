@@ -2,8 +2,6 @@
 thesis.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from resplock.limits import INTEGER_MAX

@@ -1,7 +1,5 @@
 """SKIP entries exclude earlier commands from being applied. They take effect once committed."""
 
-from __future__ import annotations
-
 import pytest
 
 from resplock.raft import messages

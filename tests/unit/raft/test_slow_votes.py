@@ -1,7 +1,5 @@
 """Elections and timeouts when a voter's syncs take longer than an election timeout."""
 
-from __future__ import annotations
-
 import pytest
 
 from resplock import limits

@@ -1,7 +1,5 @@
 """Snapshot transfer in chunks, with flow control, resumption and checksums."""
 
-from __future__ import annotations
-
 import random
 import zlib
 

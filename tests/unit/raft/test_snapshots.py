@@ -1,7 +1,5 @@
 """Snapshots as the core sees them (Raft paper, section 7; thesis chapter 5)."""
 
-from __future__ import annotations
-
 from resplock.raft.entries import Configuration, Entry, EntryKind, Member, SnapshotMeta
 from resplock.raft.messages import AppendReply, AppendRequest, Heartbeat
 from resplock.raft.progress import PeerState

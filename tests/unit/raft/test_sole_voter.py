@@ -1,7 +1,5 @@
 """A cluster with a single voter."""
 
-from __future__ import annotations
-
 from resplock.raft.entries import HardState
 from resplock.raft.messages import AppendReply, Heartbeat, PreVoteRequest, VoteRequest
 from resplock.raft.ready import Ready

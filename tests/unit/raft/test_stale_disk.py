@@ -3,8 +3,6 @@
 They remember its ack watermark: the last committed entry that it acknowledged.
 """
 
-from __future__ import annotations
-
 import copy
 
 import pytest

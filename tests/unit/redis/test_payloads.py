@@ -3,8 +3,6 @@
 Most come from the installed redis-server, and a few are recorded from other versions.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Sequence
 

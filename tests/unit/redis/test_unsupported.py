@@ -1,7 +1,5 @@
 """Unsupported Redis commands are rejected with a reason and a pointer to the docs."""
 
-from __future__ import annotations
-
 import pytest
 
 from resplock.errors import CommandError

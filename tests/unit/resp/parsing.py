@@ -1,7 +1,5 @@
 """Drives the request parser as a connection does, and provides a reference parser and inputs for it."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 
 from resplock import limits

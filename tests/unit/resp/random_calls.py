@@ -1,7 +1,5 @@
 """Generate random calls from the command declarations. Most are valid, and they use only a few keys."""
 
-from __future__ import annotations
-
 import random
 from functools import cache
 

@@ -1,7 +1,5 @@
 """A private redis-server, as the reference for differential tests."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import hiredis

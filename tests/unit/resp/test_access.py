@@ -1,7 +1,5 @@
 """Consistency between the command table and the ACL checks."""
 
-from __future__ import annotations
-
 from resplock.acl.catalog import KEYLESS_IN_SCRIPTS, LOCK_CANCEL, LOCK_KEEPALIVE
 from resplock.redis.key_access import READ_COMMANDS, WRITE_COMMANDS
 from resplock.resp.access import COMMAND_CATALOG, SCRIPT_CALLABLE_COMMANDS, accessed_keys

@@ -1,7 +1,5 @@
 """Binding, which turns a command's arguments into an operation, query or local call, and its error texts."""
 
-from __future__ import annotations
-
 import itertools
 import re
 import traceback

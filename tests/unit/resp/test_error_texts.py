@@ -1,7 +1,5 @@
 """Errors from `apply` are reworded for clients, while the replicated state keeps the texts of 0.4.0."""
 
-from __future__ import annotations
-
 import ast
 from pathlib import Path
 

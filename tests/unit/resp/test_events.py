@@ -1,7 +1,5 @@
 """The format of lock events for subscribers."""
 
-from __future__ import annotations
-
 from typing import get_type_hints
 from urllib.parse import unquote_to_bytes
 

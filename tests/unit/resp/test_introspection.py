@@ -1,7 +1,5 @@
 """COMMAND and HELP replies have the same structure as in Redis, in both protocols."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import hiredis

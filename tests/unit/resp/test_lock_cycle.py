@@ -1,7 +1,5 @@
 """The binders of the official clients' commands give the same results as the generated ones."""
 
-from __future__ import annotations
-
 from itertools import product
 
 import pytest

@@ -1,7 +1,5 @@
 """Parsing a command declaration, written as a manual page, into arguments and replies."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

@@ -1,7 +1,5 @@
 """Example-based tests of the request parser: behavior, limits and hostile input."""
 
-from __future__ import annotations
-
 import tracemalloc
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """Property tests: the parser's result depends neither on how the input is split nor on its fast paths."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from unittest import mock
 

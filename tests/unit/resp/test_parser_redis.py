@@ -3,8 +3,6 @@
 `test_parser_rejects_malformed_input_that_redis_tolerates` shows the deliberate differences.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 

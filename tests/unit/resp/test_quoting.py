@@ -1,7 +1,5 @@
 """Escaping and truncation of client bytes in messages."""
 
-from __future__ import annotations
-
 import codecs
 
 import pytest

@@ -1,7 +1,5 @@
 """Encoding replies: exact bytes, and what hiredis reads back from them in both protocols."""
 
-from __future__ import annotations
-
 import math
 from typing import Any, get_args
 

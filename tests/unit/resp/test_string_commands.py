@@ -1,7 +1,5 @@
 """Binding of Redis's string and key commands: the operations that they build, and their errors."""
 
-from __future__ import annotations
-
 import pytest
 
 from resplock import operations as ops

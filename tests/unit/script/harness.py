@@ -1,7 +1,5 @@
 """Runs scripts on the real state machine, for behavior that depends on the feature level."""
 
-from __future__ import annotations
-
 from resplock.operations import Eval, ScriptReply
 from resplock.state.table import LockTable
 from resplock.types import lock_name

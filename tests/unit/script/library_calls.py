@@ -1,7 +1,5 @@
 """Random calls of the pattern, format, JSON and math functions, as Lua expressions. Some are malformed."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from random import Random
 

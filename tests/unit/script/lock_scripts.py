@@ -1,7 +1,5 @@
 """Lua scripts that behave like those of popular lock libraries, and that `Store` can run."""
 
-from __future__ import annotations
-
 COMPARE_AND_DELETE = """
 if redis.call("get", KEYS[1]) == ARGV[1] then
     return redis.call("del", KEYS[1])

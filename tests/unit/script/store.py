@@ -1,7 +1,5 @@
 """A dict-backed target for `redis.call`, with the few commands that lock scripts use."""
 
-from __future__ import annotations
-
 from resplock.script import ErrorReply, Program, Reply, StatusReply
 
 

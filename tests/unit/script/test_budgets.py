@@ -1,7 +1,5 @@
 """Scripts that would run forever or exhaust the memory or stack always stop at the same point."""
 
-from __future__ import annotations
-
 import sys
 import time
 

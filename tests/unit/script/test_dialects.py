@@ -1,7 +1,5 @@
 """Script behavior that changed after 0.1.0. The old behavior remains at the old feature level."""
 
-from __future__ import annotations
-
 import pytest
 
 from resplock import levels, limits

@@ -3,8 +3,6 @@
 Our interpreter sends its `redis.call` commands to the same server, in a separate database.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterator
 from random import Random

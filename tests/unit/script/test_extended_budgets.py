@@ -1,7 +1,5 @@
 """The functions of the extended dialect are metered, and no input makes them raise a Python exception."""
 
-from __future__ import annotations
-
 import math
 import sys
 from fractions import Fraction

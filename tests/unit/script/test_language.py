@@ -1,7 +1,5 @@
 """Each construct and function of the Lua subset, and the conversion of values to replies."""
 
-from __future__ import annotations
-
 import pytest
 
 from resplock.script import CompileError, ErrorReply, Program, Reply, StatusReply

@@ -1,7 +1,5 @@
 """Scripts that behave like those of popular lock libraries."""
 
-from __future__ import annotations
-
 import pytest
 
 from resplock.script import ErrorReply, Reply, StatusReply

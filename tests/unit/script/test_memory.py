@@ -1,7 +1,5 @@
 """Scripts leave no reference cycles behind, because the server seldom runs the garbage collector."""
 
-from __future__ import annotations
-
 import gc
 from collections.abc import Iterator
 

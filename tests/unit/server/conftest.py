@@ -1,7 +1,5 @@
 """Fixtures for the server tests."""
 
-from __future__ import annotations
-
 import pytest
 
 from resplock.server.clients import turn_budget

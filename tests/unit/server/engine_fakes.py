@@ -1,7 +1,5 @@
 """Stand-ins for the snapshot job and the peer links, for tests of the real engine."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Members, Raft cores and fake servers that report a given cluster configuration, without running Raft."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 from typing import Any
 

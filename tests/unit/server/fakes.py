@@ -12,8 +12,6 @@ later turn, no data arrives while reading is paused, and buffered data is still 
 machine is real, and so are its replies.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Callable, Sequence

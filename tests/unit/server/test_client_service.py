@@ -1,7 +1,5 @@
 """The users that a node enforces when it opens its client ports."""
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 from unittest import mock

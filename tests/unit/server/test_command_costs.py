@@ -4,8 +4,6 @@ Work is counted, not timed: executed lines, plus allocated memory for the copies
 `make bench-complexity` measures the time of all commands.
 """
 
-from __future__ import annotations
-
 import sys
 import tracemalloc
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """The engine's turn: commands are batched into one synced write, and no reply precedes that write."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import weakref

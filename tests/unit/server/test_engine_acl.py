@@ -1,7 +1,5 @@
 """A leader may apply entries that only its followers have synced, but it syncs a user change itself."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 from types import SimpleNamespace

@@ -1,7 +1,5 @@
 """Fixtures for tests of the state machine."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.unit.state.harness import State

@@ -3,8 +3,6 @@
 A bare `LockTable` starts at the first level, with the rules of 0.1.0. A test of an old rule names its level.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from resplock import levels

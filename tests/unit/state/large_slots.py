@@ -1,7 +1,5 @@
 """Lets tests reach the index of a large hash slot with a few keys."""
 
-from __future__ import annotations
-
 import pytest
 
 from resplock.state import store

@@ -3,8 +3,6 @@
 They use only what release 0.4.0 has too, so that both can be compared.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Any

@@ -4,8 +4,6 @@ It is written from the command reference, not from the code, and is compared wit
 Every query is a full scan.
 """
 
-from __future__ import annotations
-
 from binascii import crc32
 from collections import Counter
 from collections.abc import Sequence

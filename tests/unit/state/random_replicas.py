@@ -1,7 +1,5 @@
 """Replicas with random records of every kind, and random commands that change those records."""
 
-from __future__ import annotations
-
 import random
 
 from resplock.operations import (

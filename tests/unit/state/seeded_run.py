@@ -1,7 +1,5 @@
 """A reproducible run of random log entries, which tests repeat in other processes."""
 
-from __future__ import annotations
-
 import hashlib
 import random
 

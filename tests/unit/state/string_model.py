@@ -4,8 +4,6 @@ Written from the reference, as `tests.unit.state.model` is. The model does not r
 what those of the lock libraries do, by their source.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from decimal import Decimal, InvalidOperation
 from typing import TYPE_CHECKING, TypeAlias

@@ -1,7 +1,5 @@
 """`apply` is deterministic: hash order, object identity and randomness never affect the state."""
 
-from __future__ import annotations
-
 import os
 import random
 import subprocess

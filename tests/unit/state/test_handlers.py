@@ -1,7 +1,5 @@
 """Every operation that can be logged can be applied; otherwise an entry would stop every replica."""
 
-from __future__ import annotations
-
 from typing import get_args
 
 from resplock.operations import LoggedQuery, Operation, Query

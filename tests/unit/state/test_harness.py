@@ -1,7 +1,5 @@
 """The state and node tests run today's rules, unless they name another level."""
 
-from __future__ import annotations
-
 import re
 
 from resplock import levels

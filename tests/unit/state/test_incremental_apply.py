@@ -1,7 +1,5 @@
 """An entry that ends many holds or waits is applied in pieces, with the result of `apply`."""
 
-from __future__ import annotations
-
 from itertools import pairwise
 
 import pytest

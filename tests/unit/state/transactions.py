@@ -1,7 +1,5 @@
 """Random transactions, checked against their commands run one by one, and against change events."""
 
-from __future__ import annotations
-
 import random
 from typing import Any
 

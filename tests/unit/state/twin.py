@@ -1,7 +1,5 @@
 """A lock table and the naive model side by side: everything that clients can see must be equal."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterable, Sequence
 

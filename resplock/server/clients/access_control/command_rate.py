@@ -6,8 +6,6 @@ connection also has an allowance for preparatory commands, because a lock librar
 idle connection or load its script.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from itertools import islice
 from typing import Final

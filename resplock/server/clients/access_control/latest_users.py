@@ -6,8 +6,6 @@ the log while the node cannot apply them, and the local users file while the clu
 Invariant: the result is never older than the state machine's users.
 """
 
-from __future__ import annotations
-
 from resplock.node import Node
 from resplock.node.pending_user_changes import LoggedUsers
 from resplock.operations import LoadUsersFile

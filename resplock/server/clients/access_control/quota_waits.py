@@ -4,8 +4,6 @@ I/O layer, but does no I/O. A follower's state lags behind its replies, so it st
 has released. Rejecting on that count would give BUSY to a user that is within its limit.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final
 

@@ -1,7 +1,5 @@
 """A fixed-window rate limiter with one-second windows. Pure."""
 
-from __future__ import annotations
-
 
 class RateLimit:
     """Allows up to `limit` events per second."""

@@ -14,8 +14,6 @@ has lost its log, or a user change with the end of it, accepts no login. After t
 that cannot apply its log uses the committed changes in it.
 """
 
-from __future__ import annotations
-
 import enum
 from collections.abc import Callable
 from typing import Final, NamedTuple, Protocol

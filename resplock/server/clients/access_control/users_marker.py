@@ -4,8 +4,6 @@ Does no I/O: the server keeps these facts in the `users` file, and the simulator
 They exist once the node has applied a user change, outlive a corrupt log, and include no rules or passwords.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final
 

@@ -9,8 +9,6 @@ each master name, here `resplock`:
     -sdown, -odown   master resplock <host> <port>, when the same leader returns
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 
 from resplock.server.clients.messaging.pubsub import PubSub

@@ -5,8 +5,6 @@ drop an idle connection without notifying either side, and a client without push
 lock only by polling.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from resplock.node.blocking.connection_lease import ConnectionLease

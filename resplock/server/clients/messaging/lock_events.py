@@ -19,8 +19,6 @@ The node limits the events that are published per turn, and the queue of events 
 further limits.
 """
 
-from __future__ import annotations
-
 import re
 from collections import Counter, deque
 from collections.abc import Callable, Iterable, Sequence

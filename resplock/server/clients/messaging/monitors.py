@@ -4,8 +4,6 @@ Without monitors, the only cost is one check per socket read, not per command. A
 see admin commands, passwords, or commands that are unknown, unauthenticated or have the wrong arity.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Iterator
 from typing import Protocol

@@ -3,8 +3,6 @@
 I/O layer.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

@@ -11,8 +11,6 @@ The node limits the subscriptions and patterns per connection, and the distinct 
 node. `Connection.push` disconnects a subscriber that does not read its messages.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator
 from typing import Protocol
 

@@ -13,8 +13,6 @@ Invariants:
   that do not depend on any lock.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import Final, Protocol, cast
 

@@ -5,8 +5,6 @@ connection logs a disconnect for that ID. If a lock or a popped element arrives 
 disconnected, the lock is released and the element is put back.
 """
 
-from __future__ import annotations
-
 from typing import cast, final
 
 from msgspec.structs import replace

@@ -3,8 +3,6 @@
 I/O layer. Invariant: a connection that enters a closed state ends its attached holds and queue entries.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from socket import socket

@@ -5,8 +5,6 @@ command that they do not clearly allow goes to the dispatcher. The node itself r
 cluster's feature level.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any, final
 

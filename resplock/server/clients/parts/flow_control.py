@@ -12,8 +12,6 @@ local command that is not flagged FAST. Expensive work also yields once the shar
 Invariant: while a connection yields, exactly one callback is due to call `start_turn`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final, final
 

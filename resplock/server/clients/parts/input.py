@@ -3,8 +3,6 @@
 Pure. Commands wait either unparsed, or in `parsed` if the reason to wait showed only after parsing.
 """
 
-from __future__ import annotations
-
 from typing import final
 
 from resplock.limits import PIPELINE_BYTES_MAX, PIPELINE_DEPTH_MAX, QUERY_BUFFER_BYTES_MAX

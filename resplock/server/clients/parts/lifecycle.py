@@ -15,8 +15,6 @@ QUIT, CLIENT KILL, a timeout, a lost connection: any state -> CLOSED
 Node shutdown: OPEN, DRAINING or REJECTING -> SHUTTING_DOWN -> CLOSED once all replies are sent
 """
 
-from __future__ import annotations
-
 import enum
 
 

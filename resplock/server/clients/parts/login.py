@@ -1,7 +1,5 @@
 """The user that a connection is logged in as. Pure data."""
 
-from __future__ import annotations
-
 from typing import final
 
 from resplock.errors import CommandError

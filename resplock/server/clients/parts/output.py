@@ -8,8 +8,6 @@ whose OK and QUEUED replies share one write with EXEC's reply, as in Redis.
 CLIENT REPLY mutes replies, but not pub/sub messages.
 """
 
-from __future__ import annotations
-
 import enum
 from collections.abc import Callable, Sequence
 from itertools import zip_longest

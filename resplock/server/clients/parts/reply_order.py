@@ -6,8 +6,6 @@ queries in order, but neither knows of the other. So only commands of one route 
 Invariant: a client gets only the results of its oldest outstanding `Submission`, with one for each command.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final, final
 

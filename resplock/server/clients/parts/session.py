@@ -1,7 +1,5 @@
 """The state that a client sets with commands such as SELECT, MULTI and CLIENT SETNAME. Pure data."""
 
-from __future__ import annotations
-
 from typing import final
 
 from resplock.resp.commands import Command

@@ -13,8 +13,6 @@ times out every waiter whose deadline is now or earlier. Modes from `Mode.HASH` 
 sets, sorted sets and lists. A deadline of 0 means never.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

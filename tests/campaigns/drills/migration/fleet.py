@@ -4,8 +4,6 @@ A job lasts from a worker's report of a grant until the worker is told to releas
 uses nothing else, so it does not depend on what the servers report.
 """
 
-from __future__ import annotations
-
 import itertools
 import random
 import subprocess

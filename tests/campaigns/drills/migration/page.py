@@ -1,7 +1,5 @@
 """The code blocks of docs/migrating.md, and of the pages that continue it."""
 
-from __future__ import annotations
-
 import re
 
 from tests import ROOT

@@ -1,7 +1,5 @@
 """Build the programs in workers/, each with the page's example for its language."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

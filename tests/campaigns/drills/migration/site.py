@@ -1,7 +1,5 @@
 """Redis, a resplock cluster, the addresses that a cutover switches, and a fenced PostgreSQL table."""
 
-from __future__ import annotations
-
 import subprocess
 import tempfile
 import threading

@@ -1,7 +1,5 @@
 """The Redis that the applications leave: a primary, a replica and a sentinel, all with TLS and users."""
 
-from __future__ import annotations
-
 from contextlib import ExitStack, suppress
 from pathlib import Path
 from typing import Any, Literal

@@ -1,7 +1,5 @@
 """An address that can be switched like a DNS name: TLS passes through, and open connections stay."""
 
-from __future__ import annotations
-
 import select
 import socket
 import socketserver

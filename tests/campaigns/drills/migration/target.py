@@ -1,7 +1,5 @@
 """The resplock cluster of docs/production.md on loopback: its settings, and its users file."""
 
-from __future__ import annotations
-
 import hashlib
 import re
 import signal

@@ -1,7 +1,5 @@
 """Run the trials and print their results. Exit with status 1 if any fails."""
 
-from __future__ import annotations
-
 import argparse
 import shutil
 import signal

@@ -1,7 +1,5 @@
 """The checklist's cluster, with a network namespace for each node, and the routes from clients to it."""
 
-from __future__ import annotations
-
 import os
 import shutil
 from collections.abc import Iterable

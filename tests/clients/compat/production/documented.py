@@ -1,7 +1,5 @@
 """Read the production setup from the docs, so that the suite fails if they are wrong."""
 
-from __future__ import annotations
-
 import hashlib
 import re
 from collections.abc import Iterable, Mapping

@@ -1,7 +1,5 @@
 """What the clients were told, and the checks of it. Pure. All times are from one monotonic clock."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from itertools import combinations, takewhile

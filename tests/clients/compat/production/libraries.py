@@ -1,7 +1,5 @@
 """One lock library for each of redis-py, ioredis, go-redis and Lettuce, and Redisson."""
 
-from __future__ import annotations
-
 import subprocess
 
 import redis

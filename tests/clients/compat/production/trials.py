@@ -1,7 +1,5 @@
 """The faults, and the steps of a trial. All libraries share its cluster and its fault."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack

@@ -5,8 +5,6 @@ another worker's. That reveals a lost lock, and a connection in the wrong databa
 for a shared lock, and show that they are alive by acquiring free ones.
 """
 
-from __future__ import annotations
-
 import queue
 import threading
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Start an adapter, and send it requests. adapters.py describes the protocol."""
 
-from __future__ import annotations
-
 import json
 import queue
 import subprocess

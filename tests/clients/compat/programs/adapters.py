@@ -14,8 +14,6 @@ user, or `processes` for one adapter per user.
 The adapters that tests/clients/compat/production uses also read COMPAT_USER, COMPAT_PASSWORD and COMPAT_DB.
 """
 
-from __future__ import annotations
-
 import itertools
 import sys
 from collections.abc import Callable

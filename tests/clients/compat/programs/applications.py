@@ -5,8 +5,6 @@
 Each stores its payloads, and must get every one of them back intact, also if the leader is killed in between.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import sys

@@ -1,7 +1,5 @@
 """Create a redis-py client of the configured type: standalone, cluster or sentinel."""
 
-from __future__ import annotations
-
 import os
 from typing import Any
 

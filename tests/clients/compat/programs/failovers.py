@@ -6,8 +6,6 @@
 The workers must see no error, and no lock may go more than STILL_S seconds without a grant.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager

@@ -5,8 +5,6 @@ usage: python lock_libraries.py NAME
 Each class adapts one library's acquire, release and extend calls. The cases are in locking.py.
 """
 
-from __future__ import annotations
-
 import asyncio
 import sys
 import threading

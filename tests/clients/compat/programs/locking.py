@@ -1,7 +1,5 @@
 """The test cases that every lock library must pass. Each library is adapted by a subclass of `Library`."""
 
-from __future__ import annotations
-
 import contextlib
 import threading
 import time

@@ -1,7 +1,5 @@
 """portalocker's RedisLock, which uses no key: the subscriber of a channel holds the lock."""
 
-from __future__ import annotations
-
 import itertools
 
 import redis

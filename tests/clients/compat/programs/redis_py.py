@@ -1,7 +1,5 @@
 """Test cases for redis-py's clients: locks, scripts, transactions, events and failover."""
 
-from __future__ import annotations
-
 import time
 import uuid
 from collections import Counter

@@ -1,7 +1,5 @@
 """The adapter for redis-py's `Lock`. adapters.py describes the protocol."""
 
-from __future__ import annotations
-
 import os
 import sys
 import threading

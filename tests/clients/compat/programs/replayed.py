@@ -6,8 +6,6 @@ Each class sends one library's commands through redis-py, in the library's order
 library's scripts.
 """
 
-from __future__ import annotations
-
 import sys
 import uuid
 from typing import Any

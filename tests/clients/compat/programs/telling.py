@@ -1,7 +1,5 @@
 """Report case results to the runner, and request faults from it."""
 
-from __future__ import annotations
-
 import json
 import os
 import sys

@@ -1,7 +1,5 @@
 """Threads that contend for a few locks while the leader is killed."""
 
-from __future__ import annotations
-
 import threading
 import time
 from collections import Counter

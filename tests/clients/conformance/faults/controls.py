@@ -3,8 +3,6 @@
 A control selects a part of the matrix only to save time. Its cases are planned and judged like all others.
 """
 
-from __future__ import annotations
-
 import shutil
 import sys
 from collections.abc import Callable

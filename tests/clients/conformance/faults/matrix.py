@@ -3,8 +3,6 @@
 A case is one mishap to the first message of one shape, in one scenario, with a new driver and a new lock.
 """
 
-from __future__ import annotations
-
 import itertools
 import re
 from collections.abc import Iterable, Iterator

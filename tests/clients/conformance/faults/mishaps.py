@@ -1,7 +1,5 @@
 """What can happen to one message, and when its late copies arrive."""
 
-from __future__ import annotations
-
 from enum import Enum, auto
 from typing import NamedTuple
 

@@ -4,8 +4,6 @@ It follows docs/waiting.md: it retries with the same REQUEST, and closes each co
 The matrix never cuts the connection of a holder, so nothing excuses the end of a hold.
 """
 
-from __future__ import annotations
-
 import json
 import secrets
 import sys

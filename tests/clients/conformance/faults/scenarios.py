@@ -5,8 +5,6 @@ the oracles judge it. `Story.end` follows each one. Some have a fault of their o
 matrix adds another, to reach the commands that a client sends only to recover.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import NamedTuple
 

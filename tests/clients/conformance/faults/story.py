@@ -10,8 +10,6 @@ A belief therefore counts only for as long as it is certain:
   cannot excuse that end.
 """
 
-from __future__ import annotations
-
 import contextlib
 import time
 from collections.abc import Callable

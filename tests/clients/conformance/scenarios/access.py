@@ -1,7 +1,5 @@
 """Passwords, users, TLS, and commands that the server rejects."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """One host name that lists several nodes in a fixed order. Each is a proxy on its own loopback address."""
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager

@@ -1,7 +1,5 @@
 """Cancellation at each stage, and closing the client."""
 
-from __future__ import annotations
-
 import contextlib
 import socket
 import time

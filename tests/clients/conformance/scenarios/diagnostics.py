@@ -1,7 +1,5 @@
 """What a client tells its operator."""
 
-from __future__ import annotations
-
 import re
 import time
 

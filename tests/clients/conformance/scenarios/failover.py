@@ -1,7 +1,5 @@
 """Nodes that fail, redirect, or reject connections."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Mapping, Sequence
 

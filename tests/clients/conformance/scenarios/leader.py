@@ -3,8 +3,6 @@
 A *probe* is the extra connection on which a client asks another node for its role.
 """
 
-from __future__ import annotations
-
 import time
 from collections import Counter
 from collections.abc import Callable, Sequence

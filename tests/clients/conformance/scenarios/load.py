@@ -1,7 +1,5 @@
 """Many tasks in one process, which must not starve its renewals or exhaust its user's limits."""
 
-from __future__ import annotations
-
 from tests.clients.conformance.clients import Feature
 from tests.clients.conformance.driver import Job
 from tests.clients.conformance.harness import Trial, wait_until

@@ -1,7 +1,5 @@
 """Lost locks and lost replies."""
 
-from __future__ import annotations
-
 import contextlib
 import time
 

@@ -1,7 +1,5 @@
 """The maximum hold time, after which a client treats its lock as lost."""
 
-from __future__ import annotations
-
 import time
 
 from tests.clients.conformance.clients import Feature

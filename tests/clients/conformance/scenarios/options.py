@@ -1,7 +1,5 @@
 """Lock types and options."""
 
-from __future__ import annotations
-
 from tests.clients.conformance.clients import Feature
 from tests.clients.conformance.driver import Driver, Job
 from tests.clients.conformance.harness import Trial, wait_until

@@ -3,8 +3,6 @@
 The limits are those of "Time limits" in docs/official-clients.md.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Sequence
 from typing import NamedTuple

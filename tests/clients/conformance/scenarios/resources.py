@@ -1,7 +1,5 @@
 """What a client costs: commands, connections, tasks and memory."""
 
-from __future__ import annotations
-
 import os
 import time
 from collections import Counter

@@ -1,7 +1,5 @@
 """Links that are slow or silent, on which replies and commands arrive late."""
 
-from __future__ import annotations
-
 import contextlib
 
 from redis.exceptions import ResponseError

@@ -1,7 +1,5 @@
 """The registry of scenarios, and the steps that they share."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Waiting for a lock, and holding it."""
 
-from __future__ import annotations
-
 import time
 
 from resplock import limits

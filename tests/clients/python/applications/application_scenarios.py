@@ -3,8 +3,6 @@
 usage: python -m tests.clients.python.applications.application_scenarios SCENARIO PORT
 """
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import logging

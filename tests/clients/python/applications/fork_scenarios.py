@@ -3,8 +3,6 @@
 usage: python -m tests.clients.python.applications.fork_scenarios SCENARIO FORK PORT
 """
 
-from __future__ import annotations
-
 import asyncio
 import ctypes
 import os

@@ -1,7 +1,5 @@
 """Ordinary applications leak no threads, tasks, descriptors or connections, however they manage clients."""
 
-from __future__ import annotations
-
 import sys
 
 import pytest

@@ -3,8 +3,6 @@
 The same run without the check does lose updates, which shows that the pauses are long enough.
 """
 
-from __future__ import annotations
-
 import os
 import signal
 import sqlite3

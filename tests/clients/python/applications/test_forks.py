@@ -1,7 +1,5 @@
 """A forked child shares no IDs, holds, threads or sockets with its parent, with or without at-fork hooks."""
 
-from __future__ import annotations
-
 import json
 import sys
 

@@ -1,7 +1,5 @@
 """The server does without redis-py, and `import resplock` does not load it."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from pathlib import Path

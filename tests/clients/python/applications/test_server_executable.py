@@ -1,7 +1,5 @@
 """With only the client installed, `resplock.testing` runs the server that RESPLOCK_BIN names."""
 
-from __future__ import annotations
-
 import re
 import shutil
 import subprocess

@@ -3,8 +3,6 @@
 tests/clients/deployments runs the real server, where a violation hangs a worker only occasionally.
 """
 
-from __future__ import annotations
-
 import sys
 from types import SimpleNamespace
 from typing import Any

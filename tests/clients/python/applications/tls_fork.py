@@ -5,8 +5,6 @@ OpenSSL holds its mutexes only briefly, so a mutex around the loading of certifi
 usage: python -m tests.clients.python.applications.tls_fork SCENARIO PORT TLS_PORT TLS_ARGUMENTS_AS_JSON
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

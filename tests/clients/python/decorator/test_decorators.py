@@ -1,7 +1,5 @@
 """The `locked` decorator."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import contextvars

@@ -1,7 +1,5 @@
 """The key of `locked` above other decorators: the right key, or an error that names the remedy."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import functools

@@ -1,7 +1,5 @@
 """Errors name their cause, and a failed command leaves no lock or connection behind."""
 
-from __future__ import annotations
-
 import signal
 import socket
 import socketserver

@@ -1,7 +1,5 @@
 """A held lock keeps its object alive, and a released one is freed without the garbage collector."""
 
-from __future__ import annotations
-
 import asyncio
 import copy
 import gc

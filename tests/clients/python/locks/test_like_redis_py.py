@@ -1,8 +1,6 @@
 """The tests that redis-py has for its Lock, applied to ours: a program can change the class and nothing
 else. (After tests/test_lock.py of redis-py, but polling instead of sleeping.)"""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any
 from unittest import mock

@@ -1,7 +1,5 @@
 """Semaphores, RWLocks, MultiLocks and elections over a real server, with threads and with asyncio."""
 
-from __future__ import annotations
-
 import asyncio
 import dataclasses
 import re

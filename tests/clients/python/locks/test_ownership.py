@@ -1,7 +1,5 @@
 """A `with` block releases what it acquired, on any thread, and no caller releases another's hold."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import threading

@@ -1,7 +1,5 @@
 """One lock object for several threads, tasks and processes: each releases what it has acquired itself."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import threading

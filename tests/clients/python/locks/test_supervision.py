@@ -1,7 +1,5 @@
 """The background work for a held lock outlasts a shortage of threads."""
 
-from __future__ import annotations
-
 import threading
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Waiting in the server's queue, with threads and with asyncio, over one node."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import re

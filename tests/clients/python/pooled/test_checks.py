@@ -1,7 +1,5 @@
 """Locks reject a pool whose connections have another database or user, and leave other pools alone."""
 
-from __future__ import annotations
-
 import asyncio
 import functools
 import threading

@@ -1,7 +1,5 @@
 """Locks open their own connections, but follow the application's changes to its pool."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Locks follow a replaced `client.connection_pool`, as after a second `FlaskRedis.init_app`."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any
 

@@ -1,7 +1,5 @@
 """An acquire that is abandoned while its node is frozen does not block the lock when the node resumes."""
 
-from __future__ import annotations
-
 import asyncio
 import signal
 from contextlib import suppress

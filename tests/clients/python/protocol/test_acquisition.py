@@ -1,7 +1,5 @@
 """Acquiring a lock: which commands are sent, when they are sent again, and when the attempt ends."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

@@ -1,7 +1,5 @@
 """A release that fails because the cluster is unavailable is retried in the background."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from contextlib import suppress

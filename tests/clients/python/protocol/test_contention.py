@@ -1,7 +1,5 @@
 """`on_contended` tells a holder that other clients are waiting."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from typing import Any

@@ -1,7 +1,5 @@
 """With `discover_nodes`, a client of one node fails over to the other members of its cluster."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any
 

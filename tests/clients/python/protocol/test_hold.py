@@ -1,7 +1,5 @@
 """The client's `Hold`: its local deadline, and that it ends only once."""
 
-from __future__ import annotations
-
 import pytest
 
 from resplock.client.protocol.hold import Hold, margin_s

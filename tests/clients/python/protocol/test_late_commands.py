@@ -1,7 +1,5 @@
 """No command affects a later hold, however late it arrives."""
 
-from __future__ import annotations
-
 import pytest
 from redis import exceptions
 

@@ -1,7 +1,5 @@
 """The schedule and the decisions of the search for the leader, in virtual time and without a server."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from types import SimpleNamespace

@@ -1,7 +1,5 @@
 """A blocking acquire tries first and then waits on the shared connection, and every call ends in time."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

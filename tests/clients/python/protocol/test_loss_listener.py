@@ -1,7 +1,5 @@
 """A holder learns at once that its lock was lost, long before the next renewal."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Only a well-formed success reply grants or renews a lock."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 from typing import Any

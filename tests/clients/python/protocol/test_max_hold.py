@@ -1,7 +1,5 @@
 """The maximum hold time: the holder is told of a loss, renewal stops, and only the holder releases."""
 
-from __future__ import annotations
-
 import asyncio
 from datetime import timedelta
 from typing import Any

@@ -1,7 +1,5 @@
 """Lock options: their validation, and the command arguments that they produce."""
 
-from __future__ import annotations
-
 from datetime import timedelta
 from typing import Any
 

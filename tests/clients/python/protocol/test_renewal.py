@@ -1,7 +1,5 @@
 """Holding a lock: renewals, its loss and its release."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from typing import Any

@@ -1,7 +1,5 @@
 """Start commands in a known state, as a job of their own or from an interactive shell on a terminal."""
 
-from __future__ import annotations
-
 import fcntl
 import os
 import re

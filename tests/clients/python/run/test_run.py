@@ -1,7 +1,5 @@
 """`resplock run`: a command that runs while a lock is held."""
 
-from __future__ import annotations
-
 import itertools
 import math
 import os

@@ -1,7 +1,5 @@
 """`resplock run` ends its job before the next holder starts, however the job is wrapped and `run` ends."""
 
-from __future__ import annotations
-
 import os
 import signal
 import sys

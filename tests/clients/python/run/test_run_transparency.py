@@ -4,8 +4,6 @@ A test either compares the two runs, or takes the fixture `wrapper` and makes th
 `resplock.cli.run` lists the differences that remain, and the tests name them where they exclude them.
 """
 
-from __future__ import annotations
-
 import os
 import shlex
 import signal

@@ -3,8 +3,6 @@
 usage: python -m tests.clients.python.runtime.prefer_leader_fork {sync,asyncio} FOLLOWER LEADER
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import select

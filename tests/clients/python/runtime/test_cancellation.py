@@ -1,7 +1,5 @@
 """A cancellation is delivered at every event loop iteration, including those in which asyncio loses it."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Coroutine
 from typing import Any

@@ -1,7 +1,5 @@
 """Linux's usual monotonic clock stops during a system suspend, but the server's clock does not."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

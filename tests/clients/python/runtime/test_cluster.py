@@ -1,7 +1,5 @@
 """Locks over three nodes whose leader dies, with every kind of client that finds the new one."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from contextlib import nullcontext

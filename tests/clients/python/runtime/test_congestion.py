@@ -1,7 +1,5 @@
 """Concurrent commands share one connection, and do not wait for each other's replies."""
 
-from __future__ import annotations
-
 import asyncio
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any

@@ -1,7 +1,5 @@
 """How commands share connections, and use the late replies on them."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from concurrent.futures import ThreadPoolExecutor

@@ -1,7 +1,5 @@
 """Locks survive silent connections, frozen nodes and exceptions in the application's callbacks."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import sys

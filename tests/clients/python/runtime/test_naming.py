@@ -1,7 +1,5 @@
 """Locks name their connections PROGRAM@HOST, unless the application has named them."""
 
-from __future__ import annotations
-
 import socket
 import sys
 from pathlib import Path

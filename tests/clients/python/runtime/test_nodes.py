@@ -1,7 +1,5 @@
 """Where commands go: the client's own node, the leader that -MOVED names, or the next of several."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

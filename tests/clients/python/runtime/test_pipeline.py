@@ -1,7 +1,5 @@
 """One connection's queue and parser, in virtual time."""
 
-from __future__ import annotations
-
 import threading
 from typing import Any
 

@@ -1,7 +1,5 @@
 """With `prefer_leader`, commands move to the leader of a real cluster, and nothing else does."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 import socket

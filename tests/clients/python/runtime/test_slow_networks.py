@@ -1,7 +1,5 @@
 """Slow lookups and slow links delay calls, but no timeout discards their progress."""
 
-from __future__ import annotations
-
 import socket
 import time
 

@@ -1,7 +1,5 @@
 """Threads: each has its own hold, timers run in order, and a forked child starts with no state."""
 
-from __future__ import annotations
-
 import logging
 import os
 import signal

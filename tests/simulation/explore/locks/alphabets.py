@@ -13,8 +13,6 @@
 All times are multiples of one tick, 5 seconds. The grace period of a disconnected waiter is two ticks.
 """
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Iterable, Iterator
 

@@ -10,8 +10,6 @@ Left out are statistics, times for display, retry advice, and the cached replies
 again. Of the oracles' memory, the tokens of ended holds are left out. They never affect the server.
 """
 
-from __future__ import annotations
-
 from binascii import crc32
 from collections.abc import Callable
 from hashlib import blake2b

@@ -1,7 +1,5 @@
 """The state machine as a `search.Space`."""
 
-from __future__ import annotations
-
 import contextlib
 import re
 from collections.abc import Sequence

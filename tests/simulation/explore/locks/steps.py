@@ -1,7 +1,5 @@
 """The steps of the state machine's search, and the alphabets that they form."""
 
-from __future__ import annotations
-
 import enum
 from typing import Any, NamedTuple
 

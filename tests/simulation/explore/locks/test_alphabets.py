@@ -1,7 +1,5 @@
 """The alphabets cover every option of acquires, renewals and releases, and a slice of each passes."""
 
-from __future__ import annotations
-
 import itertools
 
 import pytest

@@ -1,7 +1,5 @@
 """The search finds known bugs again: at the feature level that had them, or through a mutant."""
 
-from __future__ import annotations
-
 from binascii import crc32
 from collections.abc import Callable
 from typing import NamedTuple

@@ -12,8 +12,6 @@ Replies on open connections take no time. Between steps, the state exists only a
 command runs on a restored state machine.
 """
 
-from __future__ import annotations
-
 from functools import cache, lru_cache
 from string import Template
 from typing import Any, NamedTuple

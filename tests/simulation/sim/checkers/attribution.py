@@ -4,8 +4,6 @@ Each simulated client uses its client name as its owner, so a hold normally name
 a hold that RENAME, COPY or MOVE created: that hold names the caller until the owner renews it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from resplock.operations import Exec, KeepAlive, Operation, pack_sender, unpack_sender

@@ -11,8 +11,6 @@ violations:
     I18  a release without its published message, or a message without a release
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from dataclasses import dataclass, field
 from itertools import pairwise

@@ -1,7 +1,5 @@
 """The record of one applied log entry, for the checkers."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 

@@ -3,8 +3,6 @@
 The checks use the run's knobs and the processes' real releases, not the nodes' own records.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from resplock import levels

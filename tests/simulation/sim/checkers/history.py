@@ -4,8 +4,6 @@ Times are virtual microseconds. A call with no reply, or with `InDoubt`, may hav
 after it was sent, or never. A refused call (`Call.is_rejected`) certainly had no effect.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections import Counter, defaultdict
 from collections.abc import Iterator

@@ -14,8 +14,6 @@ waiters ("promote"), expirations ("expire") and evictions from the reply cache (
 taken from the log. Without a log, each hold has a TTL instead, and may expire at any time after it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from itertools import combinations
 from typing import Any, NamedTuple

@@ -4,8 +4,6 @@ Every change gives its user a password that no other change has, so each passwor
 one user. The clients are the worst possible: they always try the password that a node would accept.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from msgspec.structs import replace

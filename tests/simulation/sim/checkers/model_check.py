@@ -4,8 +4,6 @@ The model (`tests.unit.state.model`) was written from the command reference, and
 Other keys are checked by `elements`, `queue_workers`, `acl_users` and `poison_commands`.
 """
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Sequence
 

@@ -5,8 +5,6 @@ two things that must not affect the result of `apply`: whether the replica colle
 scripts take their native fast paths.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING
 

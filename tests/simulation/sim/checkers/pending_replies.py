@@ -1,7 +1,5 @@
 """Check that each submission to a process gets exactly one reply, in its client's order (H11)."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Sequence
 from itertools import count

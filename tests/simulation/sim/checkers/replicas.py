@@ -1,7 +1,5 @@
 """The safety checks for runs with RESP clients, whose own checks replace the reference model."""
 
-from __future__ import annotations
-
 from resplock.raft.entries import SnapshotMeta
 from resplock.state.table import LockTable
 from tests.simulation.sim.checkers.entry import AppliedEntry

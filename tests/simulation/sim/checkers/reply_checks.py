@@ -4,8 +4,6 @@ They use only commands, replies and events. They depend on neither the state mac
 reference model, so they also catch a bug that the two share.
 """
 
-from __future__ import annotations
-
 import math
 from collections import defaultdict
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """I98: a leader does not keep resending entries that may still be in transit."""
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 
 from resplock.raft.messages import AppendReply, AppendRequest, Message

@@ -8,8 +8,6 @@ For the state machine (I1 to I12 of spec/rules.md), each entry's results must ma
 `locks`), and all replicas must have the same results and state.
 """
 
-from __future__ import annotations
-
 import dataclasses
 from bisect import bisect_right
 from collections import Counter

@@ -3,8 +3,6 @@
 The decoders cannot check this, because their schemas have the real limits.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from resplock import limits

@@ -4,8 +4,6 @@ Between a command and its SKIP entry, replicas may differ only in that command's
 everything else at every index, and `SkipChecker` defines exactly when that key must be present.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from resplock.operations import IncrBy, decode_batch_with_senders

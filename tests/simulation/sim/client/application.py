@@ -1,7 +1,5 @@
 """A process that uses locks. It learns its beliefs only from the client's public API."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from dataclasses import dataclass, field

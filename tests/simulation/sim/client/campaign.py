@@ -1,7 +1,5 @@
 """Run the Python client in the simulator: random seeds, or a sweep of short scripts."""
 
-from __future__ import annotations
-
 import argparse
 import secrets
 import sys

@@ -1,7 +1,5 @@
 """One run: simulated nodes, the applications that use them, and the checks of their beliefs."""
 
-from __future__ import annotations
-
 import gc
 from collections import Counter
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """An asyncio event loop in virtual time. Each client process has its own, with its own clock."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections import deque

@@ -4,8 +4,6 @@ A control patches a bug into the client or the server. Its faults are one run of
 outdates them, list others with `--mutant NAME --sweep SCRIPT`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from functools import partial

@@ -4,8 +4,6 @@ A point is a moment in one application's run, such as its second LOCK.RENEW. A c
 a stale command does the most harm: an application has just acquired or extended a lock.
 """
 
-from __future__ import annotations
-
 import random
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence

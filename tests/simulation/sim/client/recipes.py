@@ -1,7 +1,5 @@
 """Applications that follow the manual with plain commands, because no lock class sends them."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 from itertools import cycle

@@ -1,7 +1,5 @@
 """The simulator's runtimes for the client's effects, and the replacements for its clock and randomness."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import logging

@@ -1,7 +1,5 @@
 """A random run: several applications with many tasks, under the faults of nodes, connections and clients."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import Callable

@@ -6,8 +6,6 @@ arrives on a connection of its own, as from a proxy that retries. No copy follow
 server does not remember such a request, so the copy would be a new one, whose grant no client expects.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Callable, Iterable

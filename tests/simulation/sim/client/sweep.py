@@ -5,8 +5,6 @@ without faults lists the subject's points. Each fault at each point gives a new 
 listed in turn if the sweep goes deeper.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Collection, Iterator, Mapping
 from dataclasses import replace

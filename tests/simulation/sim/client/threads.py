@@ -4,8 +4,6 @@ A thread is a greenlet that a task of its process's event loop runs. It switches
 random before each call on a TCP socket. Canceling the task raises an exception there, as Ctrl-C would.
 """
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import math

@@ -3,8 +3,6 @@
 Runs without ACL users never poll, so that access control costs them nothing.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from resplock.errors import StorageError

@@ -4,8 +4,6 @@ A diverged replica therefore still behaves correctly toward clients. By the end 
 restored the key. In runs with such faults, every state machine starts with the key.
 """
 
-from __future__ import annotations
-
 from resplock.state.components.records import Hold, plain_lock
 from resplock.state.table import LockTable
 from resplock.types import LockName, lock_name

@@ -8,8 +8,6 @@ sync, but is synced only periodically. A snapshot file is durable once it has it
 A crash loses the writes for which no sync has started. A power failure ends a pending sync after any step.
 """
 
-from __future__ import annotations
-
 import copy
 import random
 from bisect import bisect_left

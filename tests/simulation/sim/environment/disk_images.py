@@ -11,8 +11,6 @@ would reissue fencing tokens. A real operator then runs `resplock restore`, or r
 The simulated operator reattaches them, so that all checks still apply to the rest of the run.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from typing import TYPE_CHECKING

@@ -6,8 +6,6 @@ until a leader has caught it up, so its data counts as lost until then. All othe
 time. `disk_images` exceeds these limits, and has the operator undo the damage.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING

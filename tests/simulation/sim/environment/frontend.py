@@ -1,7 +1,5 @@
 """The server's own client layer on a simulated process: connections, logins, waits and notifications."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager

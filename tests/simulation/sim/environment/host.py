@@ -6,8 +6,6 @@ process, or while it is suspended. The process can crash between any two steps o
  `crash_countdown` counts down to the crash.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Any

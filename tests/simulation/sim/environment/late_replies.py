@@ -5,8 +5,6 @@ of other nodes. That lasts only until its first commit, so random delays hardly 
 The fault therefore also delays that commit.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from resplock.node.admin_requests import TransferLeadership

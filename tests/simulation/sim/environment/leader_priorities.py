@@ -3,8 +3,6 @@
 The checks use the configured priorities and the processes' real uptimes, not the policy's own records.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Sequence
 from typing import TYPE_CHECKING

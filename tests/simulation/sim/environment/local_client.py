@@ -1,7 +1,5 @@
 """A RESP client on a node's own machine, whose bytes take no time."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Callable

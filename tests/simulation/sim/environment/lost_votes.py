@@ -8,8 +8,6 @@ A vote that is cast before any such report is undetectable (see `resplock.raft.s
 does not reach the successor in time, it gets its vote back.
 """
 
-from __future__ import annotations
-
 from itertools import product
 from typing import TYPE_CHECKING
 

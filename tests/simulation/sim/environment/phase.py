@@ -1,7 +1,5 @@
 """The base of the optional phases that demand liveness under one lasting fault."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 

@@ -5,8 +5,6 @@ leader, and then demands a leader, progress and stability. The checks use the di
 announced ones.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from resplock import levels, limits

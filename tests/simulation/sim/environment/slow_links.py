@@ -7,8 +7,6 @@ A run writes only kilobytes, so the bandwidth is scaled to its traffic. An appen
 takes seconds, as a large entry does on a real link.
 """
 
-from __future__ import annotations
-
 from tests.simulation.sim.environment.host import Process
 from tests.simulation.sim.environment.phase import Phase
 from tests.simulation.sim.environment.transfer import file_bytes

@@ -4,8 +4,6 @@ All servers were stopped at once. A majority has the committed entries, and the 
 servers then led a term of their own, and left different uncommitted tails. Each server may have a snapshot.
 """
 
-from __future__ import annotations
-
 import random
 from typing import TYPE_CHECKING
 

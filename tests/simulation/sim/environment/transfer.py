@@ -5,8 +5,6 @@ in a row make no progress. A receiver that restarts loses its partial file. The 
 file, stores it durably and loads it before it reports success to the leader.
 """
 
-from __future__ import annotations
-
 import random
 from collections import Counter
 from collections.abc import Callable

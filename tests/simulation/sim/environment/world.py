@@ -3,8 +3,6 @@
 Times are integer microseconds. Simultaneous events run in the order in which they were scheduled.
 """
 
-from __future__ import annotations
-
 import hashlib
 import random
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """The invariants of the joining simulator: J1 to J6, J8 to J10 and I100 in spec/rules.md. See `scenario`."""
 
-from __future__ import annotations
-
 from resplock import levels
 from resplock.raft.configurations import member_ids, tombstone, with_replacement
 from resplock.raft.entries import Configuration

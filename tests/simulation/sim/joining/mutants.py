@@ -3,8 +3,6 @@
 python -m tests.simulation.sim.joining.mutants [NAME ...]    find the first seed that detects each mutant
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable, Iterable
 from functools import partial

@@ -5,8 +5,6 @@ server's own `Formation`, `AutoJoin`, `RivalCheck`, handshake checks, node and t
 lockstep, because the main simulator covers their timing. Probes do not: each has its own random delay.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable
 from itertools import combinations

@@ -12,8 +12,6 @@ crash, pause, lose their volumes and are partitioned.
 Only the cases that docs/recovery.md lists as undetectable are left out: see `_on_round` and `_lose_volume`.
 """
 
-from __future__ import annotations
-
 import argparse
 import secrets
 import sys

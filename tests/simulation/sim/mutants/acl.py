@@ -1,7 +1,5 @@
 """Mutants of how changes to ACL users take effect, on each node and in the log."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from msgspec.structs import replace

@@ -1,7 +1,5 @@
 """Mutants of how batches are split. See `tests.simulation.sim.mutants`."""
 
-from __future__ import annotations
-
 from resplock.node.forwarder import Forwarder
 from resplock.node.leader import Leader
 from tests.simulation.sim.mutants.mutation import BUSY, PAUSES, Patch, edit_source, mutant_with

@@ -1,7 +1,5 @@
 """Mutants of blocking pops on lists and sorted sets."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Mutants of LOCK.CANCEL with REQUEST."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from msgspec.structs import replace

@@ -1,7 +1,5 @@
 """Mutants of locks in hashes and sorted sets, and of the scripts that acquire and release them."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from msgspec.structs import replace

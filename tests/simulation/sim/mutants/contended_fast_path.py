@@ -3,8 +3,6 @@
 The incorrect replies are not in the log, so only the history checks can detect them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

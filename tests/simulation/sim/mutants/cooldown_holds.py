@@ -1,7 +1,5 @@
 """Mutants of lock-delays, minimum hold times and semaphore slots. See `tests.simulation.sim.mutants`."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Mutants of Raft, and of the node and the state machine around it. See `tests.simulation.sim.mutants`."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from types import SimpleNamespace
 from typing import Any

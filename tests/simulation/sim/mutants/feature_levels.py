@@ -1,7 +1,5 @@
 """Mutants of feature levels, which are detectable during rolling upgrades, or below the floor."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Mutants of how followers resolve forwarded commands without a reply. See `tests.simulation.sim.mutants`."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Mutants of the indexes over holds and waiters: see `tests.simulation.sim.mutants`."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from resplock.state.components.hold_index import HoldIndex

@@ -1,7 +1,5 @@
 """Mutants of `max-locks` for scripts and transactions, and of scripts that declare an empty key."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 from typing import Any
 

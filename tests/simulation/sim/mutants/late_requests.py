@@ -1,7 +1,5 @@
 """Mutants of the rules that make a late or repeated request harmless."""
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from resplock.state.components.reply_cache import ReplyCache

@@ -1,7 +1,5 @@
 """Mutants of leader priorities. See `tests.simulation.sim.mutants`."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from resplock.node.cluster.leader_priority import PriorityPolicy

@@ -1,7 +1,5 @@
 """A mutant of the voters' lease promises to the leader. See `tests.simulation.sim.mutants`."""
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from resplock.raft import replication

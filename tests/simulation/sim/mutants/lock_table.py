@@ -3,8 +3,6 @@
 The reference model detects them, because it predicts the result of every entry.
 """
 
-from __future__ import annotations
-
 import sys
 from typing import Any
 

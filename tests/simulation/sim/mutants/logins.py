@@ -1,7 +1,5 @@
 """Mutants of the rules that keep a node from going back to older users."""
 
-from __future__ import annotations
-
 from resplock.node.pending_user_changes import LoggedUsers
 from resplock.server.clients import acl_changes
 from resplock.server.clients.access_control.enforcement import Enforcement

@@ -1,7 +1,5 @@
 """Mutants of entries that are applied over several turns. See `tests.simulation.sim.mutants`."""
 
-from __future__ import annotations
-
 from resplock.node.node import Node
 from resplock.raft.core import RaftCore
 from tests.simulation.sim.environment.world import MS

@@ -1,7 +1,5 @@
 """Mutants of lists that exceed the size limit of the other collection types."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from resplock.state.components.collections import Collection

@@ -1,7 +1,5 @@
 """Mutants of the memory estimate, of its enforcement, and of the logging of the voters' limits."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 from typing import Any
 

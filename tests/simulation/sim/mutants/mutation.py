@@ -3,8 +3,6 @@
 Some mutants are detectable only with certain knobs, so the seed search filters or overrides the knobs.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import inspect
 import sys

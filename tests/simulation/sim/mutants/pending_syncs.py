@@ -1,7 +1,5 @@
 """Mutants of what the Raft core may do while a sync is pending. See `tests.simulation.sim.mutants`."""
 
-from __future__ import annotations
-
 from resplock.node.turn import TurnDriver
 from resplock.raft import follower
 from resplock.raft.core import RaftCore

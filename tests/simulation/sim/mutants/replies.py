@@ -3,8 +3,6 @@
 Each gives the reference model the same bug, so that only the checks in `reply_checks` can catch it.
 """
 
-from __future__ import annotations
-
 from resplock.node import Node
 from resplock.state import store
 from resplock.state.store import Store

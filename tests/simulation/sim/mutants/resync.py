@@ -1,7 +1,5 @@
 """Mutants of consistency checks, and of resyncing diverged replicas."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from msgspec.structs import replace

@@ -1,7 +1,5 @@
 """Mutants that let one client's scripts block another client's unlock script."""
 
-from __future__ import annotations
-
 from resplock.state.components.script_cache import ScriptCache
 from resplock.state.redis import scripts
 from tests.simulation.sim.environment.world import S

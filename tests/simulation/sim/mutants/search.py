@@ -1,7 +1,5 @@
 """Record, replay and search for the seeds that detect the mutants."""
 
-from __future__ import annotations
-
 import argparse
 import importlib
 import pkgutil

@@ -1,7 +1,5 @@
 """Mutants of how nodes handle a command that raises an internal error."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from msgspec.structs import replace

@@ -1,7 +1,5 @@
 """Mutants of the rules for slow disks. See `tests.simulation.sim.mutants`."""
 
-from __future__ import annotations
-
 from resplock.node.cluster.disk_latency import DiskLatencies
 from resplock.node.cluster.disk_stall import DiskStall
 from resplock.node.cluster.leader_priority import PriorityPolicy

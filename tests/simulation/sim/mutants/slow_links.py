@@ -1,7 +1,5 @@
 """Mutants of the rules for slow and long links. See `tests.simulation.sim.mutants`."""
 
-from __future__ import annotations
-
 from resplock.node.log_retention import LogRetention
 from resplock.raft import elections, replication
 from tests.simulation.sim.environment.world import MS, S

@@ -1,7 +1,5 @@
 """Mutants of stale-disk detection, for machines that restart from disk images."""
 
-from __future__ import annotations
-
 from resplock.raft import proposals, stale_disk
 from resplock.raft.core import RaftCore
 from resplock.raft.replica import Replica

@@ -1,7 +1,5 @@
 """Mutants of string keys, scripts and transactions. See `tests.simulation.sim.mutants`."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from itertools import count
 from typing import Any

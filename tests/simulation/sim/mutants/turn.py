@@ -3,8 +3,6 @@
 Each is an edit to the source of `TurnDriver`, so it stays one bug away from the code that the server runs.
 """
 
-from __future__ import annotations
-
 from resplock.node.recovery.state_health import StateHealth
 from resplock.node.turn import TurnDriver
 from tests.simulation.sim.environment.world import MS, S

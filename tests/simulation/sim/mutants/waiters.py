@@ -1,7 +1,5 @@
 """Mutants of wait queues and lock types. See `tests.simulation.sim.mutants`."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import Any
 

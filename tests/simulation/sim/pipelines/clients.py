@@ -4,8 +4,6 @@ Each pipeline has locks that no other client uses, so the order of its commands 
 checks use only what the client sent and was told.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from dataclasses import dataclass

@@ -4,8 +4,6 @@ A holder believes in its lock for as long as its PINGs get replies, as in docs/l
 which would hide an overlap. The checks use only what the clients sent and were told.
 """
 
-from __future__ import annotations
-
 import asyncio
 from typing import TYPE_CHECKING, Any
 

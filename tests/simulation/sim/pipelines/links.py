@@ -1,7 +1,5 @@
 """The server's own `Peers` on each simulated process, and the faults of single peer connections."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 from collections.abc import Callable

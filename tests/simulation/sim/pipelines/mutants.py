@@ -4,8 +4,6 @@ If a change outdates a seed, list others with
 `python -m tests.simulation.sim.pipelines --mutant NAME --start 1`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 

@@ -1,7 +1,5 @@
 """Run the simulator with the server's own links, under faults of single peer connections."""
 
-from __future__ import annotations
-
 import argparse
 import secrets
 import sys

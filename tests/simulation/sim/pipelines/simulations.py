@@ -1,7 +1,5 @@
 """What all scenarios share: the server's own links, and clients on its own connection layer."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from typing import Any

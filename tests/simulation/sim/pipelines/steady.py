@@ -3,8 +3,6 @@
 The checks use only what the clients sent and were told, and the bounds in docs/safety.md.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from typing import TYPE_CHECKING, Any

@@ -1,7 +1,5 @@
 """Healthy holders on every node, and one event at the bounds within which they keep their locks (H16)."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 

@@ -4,8 +4,6 @@ Each direction delivers a prefix of its writes, in order. Writes can arrive long
 the connection or died, as they do through a proxy.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Callable

@@ -3,8 +3,6 @@
 The checks use only what the clients were told, and the limit in docs/locking.md.
 """
 
-from __future__ import annotations
-
 import asyncio
 from typing import TYPE_CHECKING, Any
 

@@ -7,8 +7,6 @@ Each command adds a unique number to a set, which identifies the command in the 
 send only scripts that select database 0, which has the sets.
 """
 
-from __future__ import annotations
-
 import random
 from collections import defaultdict
 from collections.abc import Sequence

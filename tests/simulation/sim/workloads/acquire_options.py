@@ -4,8 +4,6 @@
 that the request is rejected or has to wait.
 """
 
-from __future__ import annotations
-
 import random
 
 from msgspec.structs import astuple, replace

@@ -8,8 +8,6 @@ Clients also wait in queues. A waiting client may disconnect, either permanently
 the same REQUEST. A second connection (a `SideCommand`) may also unblock, cancel or take over its wait.
 """
 
-from __future__ import annotations
-
 import random
 from collections import deque
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """Redisson's fenced locks, whose token keys are reclaimed near the memory limit, and I57 and I62."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterator
 from contextlib import contextmanager

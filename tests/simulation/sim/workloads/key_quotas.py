@@ -5,8 +5,6 @@ The client attaches a random remaining quota to its commands, in place of a node
 The oracle follows spec/access-rules.md. It tracks only which keys exist; none expires.
 """
 
-from __future__ import annotations
-
 import dataclasses
 from typing import TYPE_CHECKING, Any
 

@@ -9,8 +9,6 @@ while the poller still tries to acquire it on the isolated one. Ordinary clients
 sent in order, so the first write on the isolated leader delays all later rejections until it steps down.
 """
 
-from __future__ import annotations
-
 import random
 from typing import TYPE_CHECKING
 

@@ -4,8 +4,6 @@ They behave like the libraries' own scripts. Their arguments include a TTL, or a
 owner. The last argument is the call number, which no script reads.
 """
 
-from __future__ import annotations
-
 from resplock.state.redis import native_hashes
 from resplock.types import LockName, key_of, lock_name
 

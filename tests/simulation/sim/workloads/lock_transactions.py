@@ -5,8 +5,6 @@ entry in the same way. Every check of single commands therefore covers the steps
 runs them as a transaction.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import random
 from collections.abc import Callable

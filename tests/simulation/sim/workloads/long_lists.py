@@ -4,8 +4,6 @@ I27: a list never exceeds its limit, and has the same items in the same order on
 restored snapshot.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from typing import TYPE_CHECKING, Any
 

@@ -8,8 +8,6 @@ this module verifies that the rejection was justified. Overdue expiries that pre
 effect, so they remain.
 """
 
-from __future__ import annotations
-
 import dataclasses
 from collections import Counter
 from collections.abc import Sequence

@@ -5,8 +5,6 @@ command's only effect is to create its own key, so that `skips` can check it sep
 state.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any
 

@@ -5,8 +5,6 @@ a client may be lost if the client's node dies or is presumed dead, because it i
 received it.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Sequence
 from typing import TYPE_CHECKING

@@ -6,8 +6,6 @@ the unlock script finally follows scripts with large replies (I47).
 The flood has the real sizes, so a run has only a few bursts, and no other workload that uses scripts.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING
 

@@ -1,7 +1,5 @@
 """The commands in the logs of an old release (see `stored_logs`), on keys that no client uses."""
 
-from __future__ import annotations
-
 import random
 
 from resplock.operations import Acquire, Del, Eval, Operation, Release, SetString

@@ -7,8 +7,6 @@ LOCK.GET.
 This module also converts these commands to linearizability steps.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterator, Sequence
 from typing import Any

@@ -4,8 +4,6 @@ Whatever the replies are, that command must not be logged below its level (see `
 The simulator declares an existing command as new, so that the check never depends on what a release adds.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from typing import TYPE_CHECKING

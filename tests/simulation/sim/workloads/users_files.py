@@ -4,8 +4,6 @@ Each process runs the production `UsersFileState`. `UsersFileScenario` checks I4
 committed permissions to `acl_users.PermissionChecker`, so that I15 covers them too.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from msgspec.structs import replace

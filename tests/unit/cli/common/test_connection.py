@@ -1,7 +1,5 @@
 """Which node, credentials and TLS files the connection options select. No test here opens a connection."""
 
-from __future__ import annotations
-
 import os
 import shlex
 from collections.abc import Callable

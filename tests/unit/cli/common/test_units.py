@@ -1,7 +1,5 @@
 """Durations and sizes accept units, and plain numbers keep their meaning."""
 
-from __future__ import annotations
-
 import math
 import re
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The layout of --help, the meaning of `-h`, and suggestions for typos."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """`resplock history` on fixed replies. tests/integration/cli/test_history_command.py uses a real server."""
 
-from __future__ import annotations
-
 import itertools
 import json
 import os

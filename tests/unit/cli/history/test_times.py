@@ -1,7 +1,5 @@
 """Typed times and formatted times, in a time zone with daylight saving time."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator
 from datetime import datetime

@@ -1,7 +1,5 @@
 """Probes of the limits on client connections, their buffers and their events."""
 
-from __future__ import annotations
-
 from functools import partial
 from unittest import mock
 from unittest.mock import Mock, patch

@@ -1,7 +1,5 @@
 """Probes of the limits on commands and their arguments."""
 
-from __future__ import annotations
-
 import asyncio
 import tempfile
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Probes of the sizes at which data structures and caches split, trim or evict."""
 
-from __future__ import annotations
-
 from binascii import crc32
 from typing import Any
 from unittest.mock import Mock, patch

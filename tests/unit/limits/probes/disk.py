@@ -1,7 +1,5 @@
 """Probes of the limits on the log, snapshots and other files."""
 
-from __future__ import annotations
-
 from unittest.mock import Mock, patch
 
 import msgspec

@@ -1,7 +1,5 @@
 """The registry of probes, and the helpers that they share."""
 
-from __future__ import annotations
-
 import tempfile
 from collections.abc import Callable
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Probes of the limits on storing and searching the lock history."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
 from types import SimpleNamespace

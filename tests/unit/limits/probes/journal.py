@@ -1,7 +1,5 @@
 """Probes of the limits on what the journal keeps in memory for the lock history."""
 
-from __future__ import annotations
-
 from unittest.mock import patch
 
 from resplock import operations as ops

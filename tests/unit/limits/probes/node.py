@@ -1,7 +1,5 @@
 """Probes of the limits in the node and in Raft that a short simulation does not reach."""
 
-from __future__ import annotations
-
 from fractions import Fraction
 from functools import partial
 from operator import attrgetter

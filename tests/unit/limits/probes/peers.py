@@ -1,7 +1,5 @@
 """Probes of the limits on the peer port, TLS handshakes and the monitoring port. None opens a socket."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from itertools import count

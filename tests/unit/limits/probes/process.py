@@ -1,7 +1,5 @@
 """Probes of the limits on logging, statistics and the event loop's background work."""
 
-from __future__ import annotations
-
 from typing import Any
 from unittest.mock import Mock, patch
 

@@ -1,7 +1,5 @@
 """Probes of the state machine's budgets and thresholds."""
 
-from __future__ import annotations
-
 from typing import Any
 from unittest.mock import patch
 

@@ -1,7 +1,5 @@
 """When a node closes the connections that stand for a lock, and when it keeps them."""
 
-from __future__ import annotations
-
 import pytest
 
 from resplock import limits

@@ -1,7 +1,5 @@
 """A node reports to the log whether popped items were claimed, delivered or returned."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """A node's blocked clients: each wait gets exactly one reply, matched by its ticket."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Waiting clients in a cluster: which node replies, and when, across failures."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """A node's `Waiters` in isolation, with a fake Raft core, state machine and clients."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 from typing import Any
 

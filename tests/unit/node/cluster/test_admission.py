@@ -1,7 +1,5 @@
 """Commands that a member on an older release could not apply are rejected; all others are admitted."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

@@ -1,7 +1,5 @@
 """A node whose sync does not complete: when it counts as stalled, and how it steps aside."""
 
-from __future__ import annotations
-
 from resplock import limits
 from resplock.operations import Granted
 from tests.unit.node.servers import Caller, Server, Trio, acquire, current_leader_id

@@ -1,7 +1,5 @@
 """Leader priorities with the real delays and a simulated clock."""
 
-from __future__ import annotations
-
 from collections import deque
 
 import pytest

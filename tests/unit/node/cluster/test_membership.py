@@ -1,7 +1,5 @@
 """Membership changes: operator requests, and automatic changes when a peer connects."""
 
-from __future__ import annotations
-
 from collections import deque
 
 import pytest

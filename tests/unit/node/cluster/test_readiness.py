@@ -1,7 +1,5 @@
 """Each source has its own reason why a node is not ready."""
 
-from __future__ import annotations
-
 from itertools import permutations
 
 from resplock.node import NotReadyReason, NotReadySource

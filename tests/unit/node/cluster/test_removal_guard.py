@@ -1,7 +1,5 @@
 """A removal never leaves the cluster without a quorum of consistent voters."""
 
-from __future__ import annotations
-
 import pytest
 
 from resplock.errors import CommandError

@@ -1,7 +1,5 @@
 """Sync latencies, and what a node concludes from them. The syncs are only recorded, and take no time."""
 
-from __future__ import annotations
-
 import pytest
 
 from resplock import levels, limits

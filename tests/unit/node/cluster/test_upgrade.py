@@ -1,7 +1,5 @@
 """The feature level rises to the floor immediately, and above it only when every member supports that."""
 
-from __future__ import annotations
-
 import pytest
 
 from resplock import levels

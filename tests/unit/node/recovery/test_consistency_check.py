@@ -1,7 +1,5 @@
 """The leader compares the state of all members, and reports divergence."""
 
-from __future__ import annotations
-
 from collections import deque
 
 import pytest

@@ -1,7 +1,5 @@
 """An internal error in a command: a node that can apply it leads. If no node can, it is skipped."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

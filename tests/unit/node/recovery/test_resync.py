@@ -1,7 +1,5 @@
 """A node that has diverged from the majority resyncs from the leader, and keeps its log and vote."""
 
-from __future__ import annotations
-
 import pytest
 
 from resplock import limits

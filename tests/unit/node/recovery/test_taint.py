@@ -1,7 +1,5 @@
 """A skipped command does not survive in a snapshot, and a correct snapshot is not mistaken for one."""
 
-from __future__ import annotations
-
 import pytest
 
 from resplock import levels, limits

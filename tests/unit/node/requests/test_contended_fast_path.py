@@ -1,7 +1,5 @@
 """The contended fast path: the leader rejects acquires of held locks with a read, not a log entry."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 import pytest

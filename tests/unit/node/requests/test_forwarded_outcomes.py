@@ -1,7 +1,5 @@
 """When the leader never replies to forwarded commands, a follower resolves them from its own log."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 from typing import Any
 

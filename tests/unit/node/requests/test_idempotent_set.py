@@ -1,7 +1,5 @@
 """Which SET NX commands are marked as retry-safe: by which node, and for which keys."""
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from resplock.node.batches import Batch

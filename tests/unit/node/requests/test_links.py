@@ -1,7 +1,5 @@
 """Peers as clients: each request gets one reply, in order, on the link that sent it."""
 
-from __future__ import annotations
-
 import pytest
 
 from resplock import limits

@@ -1,7 +1,5 @@
 """The pipeline of in-flight batches: reply order, the leader view, and returning batches for a retry."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from types import SimpleNamespace
 from typing import cast

@@ -1,7 +1,5 @@
 """Reads through a follower: a slow one delays only its own connection, whose results stay in order."""
 
-from __future__ import annotations
-
 import pytest
 
 from resplock import limits

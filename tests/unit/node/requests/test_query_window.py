@@ -1,7 +1,5 @@
 """The limit on the reply bytes of outstanding queries."""
 
-from __future__ import annotations
-
 import pytest
 
 from resplock import limits

@@ -1,7 +1,5 @@
 """Queries on the leader: read rounds, overdue holds, and the order of a client's replies."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 import pytest

@@ -1,7 +1,5 @@
 """`Node.visible` counts a forwarded command only once the follower has applied it."""
 
-from __future__ import annotations
-
 from resplock.node.requests.reply_lag import ReplyLag
 from tests.unit.node.servers import Caller, Trio, acquire, name
 

@@ -4,8 +4,6 @@ Random walks drive a follower's backlog and pipeline alone. They reach combinati
 rejected batches that the simulator needs thousands of seeds for.
 """
 
-from __future__ import annotations
-
 import random
 from collections import deque
 from itertools import count

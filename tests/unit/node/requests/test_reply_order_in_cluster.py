@@ -3,8 +3,6 @@
 Unlike `test_reply_order`, these walks run three whole nodes, and include queries.
 """
 
-from __future__ import annotations
-
 import random
 from itertools import count, product
 

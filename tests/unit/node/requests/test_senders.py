@@ -1,7 +1,5 @@
 """How the sender of each command gets from a client on any node into the log."""
 
-from __future__ import annotations
-
 from resplock.node.batches import Batch
 from resplock.node.messages import ForwardCommands
 from resplock.node.requests.senders import senders_of

@@ -1,7 +1,5 @@
 """ACL users, created with `ACL SETUSER` on a fake server."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from resplock.operations import User

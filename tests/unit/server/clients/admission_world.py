@@ -1,7 +1,5 @@
 """A server whose client sends pipelines, and the per-user limits that reject them temporarily."""
 
-from __future__ import annotations
-
 from contextlib import contextmanager
 
 from resplock.types import key_of

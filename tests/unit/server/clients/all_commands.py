@@ -1,7 +1,5 @@
 """The commands for tests that send every command to a fake server."""
 
-from __future__ import annotations
-
 from resplock.resp.commands import COMMANDS
 
 NEEDS_REAL_SERVER = (

@@ -1,7 +1,5 @@
 """Commands, a server and a clock for tests of blocked and idle clients."""
 
-from __future__ import annotations
-
 from resplock.operations import Granted
 from tests.unit.server.fakes import FakeServer, array
 

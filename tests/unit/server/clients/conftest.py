@@ -1,7 +1,5 @@
 """Fixtures for the tests of client connections."""
 
-from __future__ import annotations
-
 import pytest
 
 from resplock.server.clients import registry as clients_module

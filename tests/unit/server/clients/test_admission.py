@@ -4,8 +4,6 @@ A pipelining client ignores errors, so it assumes the state that a healthy serve
 connection has that state, or the next write has no effect and the connection closes.
 """
 
-from __future__ import annotations
-
 import random
 import socket
 from contextlib import contextmanager

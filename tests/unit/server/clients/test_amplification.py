@@ -1,7 +1,5 @@
 """A few short commands cannot make a node hold or send an unlimited amount of data."""
 
-from __future__ import annotations
-
 import pytest
 
 from resplock import limits

@@ -3,8 +3,6 @@
 The state machine is not involved: each test supplies the engine's results.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 

@@ -1,7 +1,5 @@
 """One client connection: command order, closing, and per-connection state."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from unittest import mock
 

@@ -1,7 +1,5 @@
 """Replies do not depend on how input is split, when results arrive, or when the client reads."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from itertools import accumulate, cycle, islice, product
 from unittest import mock

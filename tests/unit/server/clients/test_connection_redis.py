@@ -1,7 +1,5 @@
 """CLIENT REPLY, RESET and QUIT against a real Redis: the same bytes, the same replies."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

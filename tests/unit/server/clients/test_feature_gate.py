@@ -1,7 +1,5 @@
 """A query that needs a higher feature level is rejected on the client's node."""
 
-from __future__ import annotations
-
 import pytest
 
 from resplock import levels

@@ -1,7 +1,5 @@
 """FLUSHALL splits many keys over several log entries, and sends one reply."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 import pytest

@@ -1,7 +1,5 @@
 """Which connections an isolated node closes, and how often."""
 
-from __future__ import annotations
-
 import pytest
 
 from resplock.operations import NoLeader

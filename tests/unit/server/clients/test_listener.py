@@ -1,7 +1,5 @@
 """The client port is bound early in startup, but accepts connections only once it is opened."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import errno

@@ -1,7 +1,5 @@
 """At `max-locks`, holders can renew and release, and a rejected script or transaction has no effect."""
 
-from __future__ import annotations
-
 from itertools import count
 from typing import Any
 

@@ -1,7 +1,5 @@
 """CLIENT PAUSE: the commands that it delays, and what ends it."""
 
-from __future__ import annotations
-
 import pytest
 
 from resplock.server.clients import pause

@@ -1,7 +1,5 @@
 """Admission, deadlines, passwords, memory, and log lines about clients."""
 
-from __future__ import annotations
-
 import asyncio
 import resource
 import socket

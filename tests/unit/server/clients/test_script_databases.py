@@ -1,7 +1,5 @@
 """SELECT in scripts, and the other script commands of feature level 15, as clients see them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import Any
 

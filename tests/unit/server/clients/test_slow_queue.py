@@ -1,7 +1,5 @@
 """Slow commands from many clients are queued, so that they do not delay other commands."""
 
-from __future__ import annotations
-
 import pytest
 
 from resplock import limits

@@ -1,7 +1,5 @@
 """The cluster view behind discovery commands, and the Sentinel events published when it changes."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

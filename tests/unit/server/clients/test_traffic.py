@@ -1,7 +1,5 @@
 """Client traffic statistics, from the kernel's socket counters."""
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Iterator
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """With many busy clients, each turn (event-loop iteration) stays within its budget, and all are served."""
 
-from __future__ import annotations
-
 import pytest
 
 from resplock import limits

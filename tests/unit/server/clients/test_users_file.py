@@ -1,7 +1,5 @@
 """Reading and parsing a users file."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 from hashlib import sha256

@@ -1,7 +1,5 @@
 """The limit on the pipelined writes that all connections have in flight together."""
 
-from __future__ import annotations
-
 import pytest
 
 from resplock import limits

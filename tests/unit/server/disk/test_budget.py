@@ -1,7 +1,5 @@
 """The disk budget, its warnings, the disk space reports, and the ballast file."""
 
-from __future__ import annotations
-
 import errno
 import os
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A check that fails is not evidence that a file is absent or corrupt, in any Python version."""
 
-from __future__ import annotations
-
 import ast
 import errno
 import itertools

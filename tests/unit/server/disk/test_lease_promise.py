@@ -1,7 +1,5 @@
 """A node's promise to honor the leader lease outlasts a change of its settings."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

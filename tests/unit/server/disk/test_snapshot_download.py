@@ -1,7 +1,5 @@
 """A download outlives the deletion of its snapshot, but keeps only one file, and not for long."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

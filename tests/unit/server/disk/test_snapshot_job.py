@@ -1,7 +1,5 @@
 """The snapshot job either finishes or exits the process; it never stops silently."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import os

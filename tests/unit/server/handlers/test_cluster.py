@@ -1,7 +1,5 @@
 """CLUSTER, SENTINEL, ROLE, HELLO and INFO on a leader, on a follower, and on a node without a leader."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

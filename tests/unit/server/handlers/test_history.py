@@ -1,7 +1,5 @@
 """The arguments of LOCK.HISTORY and LOCK.WAITS, and their limits."""
 
-from __future__ import annotations
-
 from collections.abc import Coroutine
 from typing import Any
 

@@ -1,7 +1,5 @@
 """CONFIG, INFO and RAFT.SNAPSHOT."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 from types import SimpleNamespace

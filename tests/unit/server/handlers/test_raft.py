@@ -1,7 +1,5 @@
 """The handlers of RAFT.ADD, REMOVE, TRANSFER, STATUS, PROPOSALS and HEALTH on a single fake node."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import os

@@ -1,7 +1,5 @@
 """Replies to unusual calls match Redis 7.2.6 exactly, because clients and their tests compare them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 

@@ -1,7 +1,5 @@
 """WAIT and WAITAOF: the replicas that they count, and how long they block."""
 
-from __future__ import annotations
-
 import asyncio
 from types import SimpleNamespace
 from typing import Any

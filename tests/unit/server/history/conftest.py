@@ -1,7 +1,5 @@
 """Fixtures for the lock history's tests."""
 
-from __future__ import annotations
-
 import sqlite3
 from collections.abc import Iterator
 from functools import partial

@@ -1,7 +1,5 @@
 """Fills a history store directly with SQL, which is much faster than recording that many locks."""
 
-from __future__ import annotations
-
 from resplock.server.history import ranking
 from resplock.server.history.store import DAY_MS, HOUR_MS, ZONE_MS, Store
 from resplock.state.journal.records import LOST, MINUTE_MS, RANKING, RELEASED, WAITS

@@ -3,8 +3,6 @@
 tests/release/installs/test_real_builds.py runs the history's tests on the real library.
 """
 
-from __future__ import annotations
-
 import re
 import sqlite3
 from typing import Any

@@ -1,7 +1,5 @@
 """Runs the Python client's search for overlapping holds against a `Replica`."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from resplock.client.protocol import history

@@ -1,7 +1,5 @@
 """A real state machine, recorder and history file, driven by commands on a fake clock."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from pathlib import Path
 from types import SimpleNamespace

@@ -1,7 +1,5 @@
 """A slow, full, corrupt or buggy history loses records, counts and declares the loss, and recovers."""
 
-from __future__ import annotations
-
 import random
 import sqlite3
 import threading

@@ -1,7 +1,5 @@
 """What explains a lost hold survives other traffic and restarts, names its client, or leaves a gap."""
 
-from __future__ import annotations
-
 import itertools
 import string
 from collections.abc import Iterable, Iterator

@@ -1,7 +1,5 @@
 """Which commands are evidence of an overlap, whom the history names, and what the counter counts."""
 
-from __future__ import annotations
-
 import pytest
 
 from resplock.server.history.files import delete_files

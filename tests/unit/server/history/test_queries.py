@@ -1,7 +1,5 @@
 """Searches, rankings and merges agree with a simple model, and their work is bounded."""
 
-from __future__ import annotations
-
 import random
 import sqlite3
 from collections import Counter

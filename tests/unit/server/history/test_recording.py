@@ -1,7 +1,5 @@
 """What the history records about holds and waits, on one node."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 import pytest

@@ -1,7 +1,5 @@
 """When the history attributes an expiry to a slow disk."""
 
-from __future__ import annotations
-
 import pytest
 
 from resplock.node.messages import SyncLatency

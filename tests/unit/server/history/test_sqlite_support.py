@@ -1,7 +1,5 @@
 """The check for a usable SQLite, and the guard against SQL that 3.26 lacks."""
 
-from __future__ import annotations
-
 import sqlite3
 from contextlib import closing, suppress
 

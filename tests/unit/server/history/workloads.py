@@ -1,7 +1,5 @@
 """Scripts and command sequences that produce particular records in the lock history."""
 
-from __future__ import annotations
-
 from redis.lock import Lock
 
 from resplock.state.journal.sampling import BURST

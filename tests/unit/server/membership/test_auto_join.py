@@ -1,7 +1,5 @@
 """The parts of --auto-join that the joining simulator does not reach: races, files and settings."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Startup: forming, joining or rejoining a cluster, and recovering from a corrupt log."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import itertools

@@ -1,7 +1,5 @@
 """The rules of --stop-wait and --auto-remove."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterable
 from unittest.mock import Mock

@@ -1,7 +1,5 @@
 """A standalone node that another cluster claims as its member: verification and consequences."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 from pathlib import Path

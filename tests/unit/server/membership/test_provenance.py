@@ -1,7 +1,5 @@
 """A server stores where its cluster came from, and which startup checks it has yet to pass."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

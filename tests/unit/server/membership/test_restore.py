@@ -1,7 +1,5 @@
 """Restoring a backup: fencing tokens start above all earlier ones, as far as the clock can tell."""
 
-from __future__ import annotations
-
 import errno
 import shutil
 import tempfile

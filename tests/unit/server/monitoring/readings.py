@@ -1,7 +1,5 @@
 """Reads what a fake server reports about itself: INFO fields and Prometheus samples."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from prometheus_client.metrics_core import Metric

@@ -1,7 +1,5 @@
 """The HTTP monitoring port, from a client's side."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager

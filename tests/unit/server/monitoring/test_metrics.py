@@ -1,7 +1,5 @@
 """A node's Prometheus metrics."""
 
-from __future__ import annotations
-
 import time
 from http import HTTPStatus
 

@@ -8,8 +8,6 @@
 `eventually` polls with a deadline. Nothing else waits for time to pass.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import functools

@@ -1,7 +1,5 @@
 """Peers that do not read, do not finish, or flap."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from unittest.mock import Mock

@@ -1,7 +1,5 @@
 """Length-prefixed framing of peer messages."""
 
-from __future__ import annotations
-
 import itertools
 import time
 

@@ -1,7 +1,5 @@
 """Which peers the handshake accepts, and the reasons that it gives to rejected peers."""
 
-from __future__ import annotations
-
 import msgspec
 import pytest
 from hypothesis import given

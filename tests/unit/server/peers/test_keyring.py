@@ -1,7 +1,5 @@
 """Links between nodes that authenticate with the keys of passwords."""
 
-from __future__ import annotations
-
 import pytest
 
 from resplock.acl.rules import password_hash

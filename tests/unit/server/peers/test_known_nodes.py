@@ -1,7 +1,5 @@
 """Distinguishing node certificates from other certificates that the same CA has issued."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

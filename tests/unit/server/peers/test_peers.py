@@ -1,7 +1,5 @@
 """Links between nodes, over real sockets."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 from collections.abc import Mapping, Sequence

@@ -1,7 +1,5 @@
 """Peer rejections over real sockets: each rejected server gets a reason, and other links are unaffected."""
 
-from __future__ import annotations
-
 import pytest
 from msgspec.structs import replace
 from structlog.testing import capture_logs

@@ -1,7 +1,5 @@
 """Overlapping sessions of one link: frames that arrive late, and losses that only one end sees."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any
 

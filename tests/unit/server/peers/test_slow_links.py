@@ -1,7 +1,5 @@
 """Slow lookups and slow frames delay a link, but do not break it."""
 
-from __future__ import annotations
-
 import socket
 
 import pytest

@@ -1,7 +1,5 @@
 """Snapshots between nodes, over real sockets and files."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

@@ -1,7 +1,5 @@
 """TLS between nodes: which peers link, and which are rejected."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import ssl

@@ -1,7 +1,5 @@
 """Nodes with their own certificates, and clients that impersonate nodes."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

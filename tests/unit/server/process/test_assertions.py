@@ -3,8 +3,6 @@
 `tests/integration/server/test_assertions.py` shows that a real process then exits.
 """
 
-from __future__ import annotations
-
 import ast
 import asyncio
 import contextlib

@@ -1,7 +1,5 @@
 """Replacing the state: no step grows with its size, and the old state is freed completely."""
 
-from __future__ import annotations
-
 import gc
 import sys
 import weakref

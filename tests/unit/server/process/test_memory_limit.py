@@ -1,7 +1,5 @@
 """`maxmemory` on one node: its default, its sources, and how the node reports the data against it."""
 
-from __future__ import annotations
-
 import resource
 from functools import partial
 from pathlib import Path

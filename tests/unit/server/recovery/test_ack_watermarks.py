@@ -1,7 +1,5 @@
 """Persisting the acknowledgment watermarks of peers, and a node's own staleness."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

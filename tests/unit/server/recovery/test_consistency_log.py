@@ -1,7 +1,5 @@
 """Problems with the state machine are logged, even if they are over before the next poll."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

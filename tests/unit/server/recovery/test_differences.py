@@ -1,7 +1,5 @@
 """The file of differing keys that a node saves before a resync replaces its state."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Log lines about cluster events."""
 
-from __future__ import annotations
-
 from structlog.testing import capture_logs
 
 from resplock.raft import configurations

@@ -1,7 +1,5 @@
 """Logging never blocks or raises, even if the pipe is full or its reader has exited."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

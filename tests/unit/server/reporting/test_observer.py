@@ -1,7 +1,5 @@
 """SLOWLOG, LATENCY and DEBUG SLEEP."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The server logs unsupported commands and scripts, without their arguments."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Iterator
 from typing import Any

@@ -1,7 +1,5 @@
 """Parsing the expiry and names of a certificate."""
 
-from __future__ import annotations
-
 import datetime
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Loading certificates, keys and CAs, and the errors for invalid files."""
 
-from __future__ import annotations
-
 import shutil
 import ssl
 import subprocess

@@ -1,7 +1,5 @@
 """Server-side TLS handshakes on a fake transport: limits and failures."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import socket

@@ -1,7 +1,5 @@
 """Certificate reporting, and the conditions under which a new certificate replaces the current one."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Components of the lock table: timers, hash slots, owner index, expiry, reply cache and renewal."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from itertools import pairwise
 

@@ -1,7 +1,5 @@
 """Locks share objects for equal values, which saves about 20% of their memory."""
 
-from __future__ import annotations
-
 import sys
 
 import pytest

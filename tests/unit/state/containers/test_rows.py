@@ -1,7 +1,5 @@
 """The array-based queues and hash index, compared with lists."""
 
-from __future__ import annotations
-
 import random
 from array import array
 

@@ -1,7 +1,5 @@
 """A garbage collection blocks the event loop, so its work must not grow with the number of locks."""
 
-from __future__ import annotations
-
 import gc
 import sys
 

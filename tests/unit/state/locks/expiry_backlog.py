@@ -1,7 +1,5 @@
 """States in which more holds are overdue than one log entry can expire."""
 
-from __future__ import annotations
-
 from resplock import limits
 from resplock.operations import Acquire, AcquireAll, AcquireOptions
 from resplock.types import lock_name

@@ -1,7 +1,5 @@
 """LOCK.MACQUIRE: acquire several locks atomically."""
 
-from __future__ import annotations
-
 import pytest
 
 from resplock.operations import AcquireAll, Granted, Renew

@@ -1,7 +1,5 @@
 """LOCK.CANCEL with REQUEST, for each stage that the canceled acquire may have reached."""
 
-from __future__ import annotations
-
 from itertools import permutations, product
 
 import pytest

@@ -1,7 +1,5 @@
 """Cooldown holds (minimum hold time and lock-delay) and semaphore slots."""
 
-from __future__ import annotations
-
 import pytest
 
 from resplock import levels, limits

@@ -1,7 +1,5 @@
 """A script, a transaction or a multi-key command grants no lock to a waiter until it ends."""
 
-from __future__ import annotations
-
 import pytest
 
 from resplock import levels, limits

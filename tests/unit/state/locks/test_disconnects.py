@@ -1,7 +1,5 @@
 """Clients that disconnect before they receive their grant."""
 
-from __future__ import annotations
-
 import pytest
 
 from resplock.operations import (

@@ -1,7 +1,5 @@
 """Commands with several keys, in an entry that cannot process all due expiries."""
 
-from __future__ import annotations
-
 from resplock import levels
 from resplock.operations import (
     Acquire,

@@ -1,7 +1,5 @@
 """Each hold records the client that acquired it: user, client name and address."""
 
-from __future__ import annotations
-
 import pytest
 
 from resplock import limits

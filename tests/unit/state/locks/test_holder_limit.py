@@ -1,7 +1,5 @@
 """A rejection names the limit on holders exactly when that limit is the reason."""
 
-from __future__ import annotations
-
 import pytest
 
 from resplock import levels, limits

@@ -1,7 +1,5 @@
 """A request that arrives late or twice never ends or weakens a hold that its owner relies on."""
 
-from __future__ import annotations
-
 import pytest
 
 from resplock import levels, limits

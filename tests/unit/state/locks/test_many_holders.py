@@ -1,7 +1,5 @@
 """The cost of a command hardly grows with the holders or waiters of its lock."""
 
-from __future__ import annotations
-
 import sys
 import tracemalloc
 from array import array

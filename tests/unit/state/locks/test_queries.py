@@ -1,7 +1,5 @@
 """LOCK.GET, LIST, CHECK, BACKOFF and STATS on the lock table."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

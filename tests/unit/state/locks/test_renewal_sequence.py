@@ -1,7 +1,5 @@
 """After a renewal with SEQUENCE, only a higher number shortens the hold."""
 
-from __future__ import annotations
-
 import pytest
 
 from resplock import operations as ops

@@ -1,7 +1,5 @@
 """Which REQUEST IDs the reply cache keeps when it is full, or when memory is short."""
 
-from __future__ import annotations
-
 from itertools import product
 
 import pytest

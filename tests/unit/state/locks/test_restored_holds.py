@@ -1,7 +1,5 @@
 """A hold from a backup gets a new fencing token at its owner's next acquire without REENTRANT."""
 
-from __future__ import annotations
-
 import pytest
 
 from resplock import operations as ops

@@ -1,7 +1,5 @@
 """For each key, a REQUEST ID belongs to the first command that uses it, also while it waits (I69)."""
 
-from __future__ import annotations
-
 import pytest
 
 from resplock import levels, limits

@@ -1,7 +1,5 @@
 """The lock table against a naive model: random entries give the same outcomes and the same state."""
 
-from __future__ import annotations
-
 import random
 
 import msgspec

@@ -1,7 +1,5 @@
 """Every reply about an unclaimed grant reports when it really ends; below level 15, the end of its TTL."""
 
-from __future__ import annotations
-
 import pytest
 
 from resplock import levels, limits

@@ -1,7 +1,5 @@
 """Wait queue rules that the model comparison cannot show, or shows less clearly."""
 
-from __future__ import annotations
-
 import pytest
 
 from resplock import levels, limits

@@ -1,7 +1,5 @@
 """Sets a replica's memory limit, and uses up its memory and its reserve."""
 
-from __future__ import annotations
-
 from itertools import count
 from typing import Any
 

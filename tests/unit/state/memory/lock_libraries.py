@@ -4,8 +4,6 @@ The scripts have the same writes as those of the libraries in docs/compatibility
 stands for the lock's name, and `#` for a number that is unique to the call.
 """
 
-from __future__ import annotations
-
 from typing import Any, NamedTuple
 
 from redis.lock import Lock

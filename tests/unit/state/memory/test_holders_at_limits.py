@@ -1,7 +1,5 @@
 """Limits that other clients have used up neither split a transaction nor prevent a release."""
 
-from __future__ import annotations
-
 import pytest
 
 from resplock import limits

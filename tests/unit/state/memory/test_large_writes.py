@@ -1,7 +1,5 @@
 """Large writes of data get -OOM first, and lock operations no earlier than without that rule."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """The memory estimate, and which commands get -OOM at the limit."""
 
-from __future__ import annotations
-
 import random
 from collections import Counter
 from typing import Any

@@ -1,7 +1,5 @@
 """At the memory limit, every supported lock library can renew and release locks, but not acquire new ones."""
 
-from __future__ import annotations
-
 import pytest
 
 from resplock import operations as ops

@@ -1,7 +1,5 @@
 """At the memory limit, floods that remove one thing and add another must not block unlocks."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

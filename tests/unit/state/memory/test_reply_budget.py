@@ -1,7 +1,5 @@
 """Cached replies count as data only as far as they exceed their own budget."""
 
-from __future__ import annotations
-
 import pytest
 
 from resplock import levels, limits

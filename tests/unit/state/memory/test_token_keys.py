@@ -1,7 +1,5 @@
 """Near the memory limit, the token keys of free Redisson locks are reclaimed."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

@@ -1,7 +1,5 @@
 """Watched keys and mean hold times are not data, but their size still follows the memory limit."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

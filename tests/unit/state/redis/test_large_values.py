@@ -1,7 +1,5 @@
 """A value may fill a whole command, and the bounds on work and replies hold for such values."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

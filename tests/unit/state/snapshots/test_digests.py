@@ -1,7 +1,5 @@
 """State digests are equal for equal states, however represented, and differ otherwise."""
 
-from __future__ import annotations
-
 import random
 from itertools import product
 from typing import Any

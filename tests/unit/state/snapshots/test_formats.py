@@ -4,8 +4,6 @@ The bytes of each release stay here permanently. tests/release/formats has a log
 each.
 """
 
-from __future__ import annotations
-
 from typing import get_args
 
 import msgspec

@@ -1,7 +1,5 @@
 """Snapshots contain the whole state, in chunks of bounded size."""
 
-from __future__ import annotations
-
 from resplock import limits
 from resplock.operations import Acquire, SetString
 from resplock.resp.commands import find

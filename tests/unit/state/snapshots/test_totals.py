@@ -1,7 +1,5 @@
 """`Totals` and the record that snapshots and savepoints store."""
 
-from __future__ import annotations
-
 from resplock.state.components.records import TotalsRecord
 from resplock.state.components.totals import Totals
 

@@ -1,7 +1,5 @@
 """The committed users file: its revision, its users, snapshots and digests."""
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from resplock import limits

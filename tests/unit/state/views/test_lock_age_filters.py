@@ -1,7 +1,5 @@
 """Which locks the scan for the oldest lock reports: by key pattern, and without the markers of --once."""
 
-from __future__ import annotations
-
 import pytest
 
 from resplock import operations as ops

@@ -1,7 +1,5 @@
 """The scan for the age of the oldest held lock."""
 
-from __future__ import annotations
-
 import pytest
 
 from resplock import operations as ops

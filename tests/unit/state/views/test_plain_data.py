@@ -1,7 +1,5 @@
 """LOCK.GET shows keys that are not locks as plain data, and LOCK.LIST omits them."""
 
-from __future__ import annotations
-
 import pytest
 
 from resplock.operations import (

@@ -1,7 +1,5 @@
 """The TypeScript SDK, installed from its npm package."""
 
-from __future__ import annotations
-
 import shutil
 from pathlib import Path
 

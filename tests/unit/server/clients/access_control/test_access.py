@@ -1,7 +1,5 @@
 """`Access` caches what it must check for each command, and still decides as the user's rules do."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

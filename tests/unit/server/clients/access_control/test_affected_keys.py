@@ -1,7 +1,5 @@
 """A command is authorized for every key that it affects, not only for those that it names."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

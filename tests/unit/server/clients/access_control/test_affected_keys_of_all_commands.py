@@ -4,8 +4,6 @@ The affected keys are not taken from the command's declaration, which the server
 the keys whose state changes when an administrator runs the command.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterator
 from hashlib import sha1

@@ -1,7 +1,5 @@
 """The users that a node enforces after it has rebuilt its state."""
 
-from __future__ import annotations
-
 import pytest
 
 from resplock.operations import AclSetUser, User

@@ -1,7 +1,5 @@
 """A restricted user's lock scripts share log entries, but its other scripts cannot spend their budget."""
 
-from __future__ import annotations
-
 import itertools
 
 import pytest

@@ -1,7 +1,5 @@
 """A revocation reaches every unproposed command and every wait, whatever its connection does."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from itertools import product
 from typing import Any

@@ -1,7 +1,5 @@
 """A restricted user cannot imitate the server's messages, but keeps every other channel."""
 
-from __future__ import annotations
-
 import pytest
 
 from resplock import levels

@@ -1,7 +1,5 @@
 """The commands that a node allows after startup, before it knows the current ACL users."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 

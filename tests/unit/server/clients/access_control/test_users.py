@@ -1,7 +1,5 @@
 """ACL users on one node: denials, limits, and permission changes."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 

@@ -1,7 +1,5 @@
 """ACL rules give the same verdicts as in a real Redis."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 

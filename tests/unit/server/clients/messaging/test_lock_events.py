@@ -1,7 +1,5 @@
 """Lock events: their subscribers, events without a subscriber, and events that cannot all be sent."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Iterator
 from typing import Any

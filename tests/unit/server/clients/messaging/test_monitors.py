@@ -1,7 +1,5 @@
 """MONITOR: the commands that monitors see."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

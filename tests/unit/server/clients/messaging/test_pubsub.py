@@ -1,7 +1,5 @@
 """The subscription registry, its limits, and the commands that a subscriber may use."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 from unittest import mock

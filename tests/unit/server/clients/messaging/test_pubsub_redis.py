@@ -1,7 +1,5 @@
 """Subscriptions against a real Redis: the same calls, the same bytes, in both protocols."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 

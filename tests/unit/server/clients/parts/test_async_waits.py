@@ -1,7 +1,5 @@
 """HELLO 3 ASYNCWAIT on one connection: reply order, limits, and changes of the connection's state."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Backpressure and fairness: limits on a connection's buffers and on its share of the event loop."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

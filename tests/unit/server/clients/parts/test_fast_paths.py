@@ -1,7 +1,5 @@
 """The fast paths for repeated, single and pipelined commands do not bypass ACL or feature level checks."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterator
 from typing import Any

@@ -1,7 +1,5 @@
 """A node that mixes up results must cost a client its connection, and never give it a wrong reply."""
 
-from __future__ import annotations
-
 import pytest
 from structlog.testing import capture_logs
 

@@ -1,7 +1,5 @@
 """MULTI, EXEC, DISCARD, WATCH and UNWATCH: Redis's behavior, and the cases that only a cluster has."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 

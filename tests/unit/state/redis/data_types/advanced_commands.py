@@ -3,8 +3,6 @@
 Commands are lists of words, and some are malformed. The caller replaces the word "k" with one of `KEYS`.
 """
 
-from __future__ import annotations
-
 import random
 
 KEYS = ["a", "b", "c"]

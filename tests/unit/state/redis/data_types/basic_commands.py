@@ -3,8 +3,6 @@
 In the commands from `of_sorted_sets` and `of_lists`, the caller replaces the word "k" with a key.
 """
 
-from __future__ import annotations
-
 import random
 from typing import Any
 

@@ -1,7 +1,5 @@
 """BLPOP and related commands: which client gets an item, and how undelivered items are returned."""
 
-from __future__ import annotations
-
 import pytest
 from msgspec.structs import replace
 

@@ -1,7 +1,5 @@
 """The work per member of SPOP, and per lock of snapshots, counted instead of timed."""
 
-from __future__ import annotations
-
 import pytest
 
 from resplock import operations as ops

@@ -1,7 +1,5 @@
 """Collections as locks: fencing tokens, holders, limits, snapshots, and the effect of other commands."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

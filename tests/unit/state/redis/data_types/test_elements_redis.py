@@ -3,8 +3,6 @@
 They are sent alone, in transactions and in scripts.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable
 from typing import Any

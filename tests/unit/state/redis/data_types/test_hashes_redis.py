@@ -1,7 +1,5 @@
 """Random hash and set commands, compared with a real redis-server."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

@@ -1,7 +1,5 @@
 """KEYS, SCAN, RANDOMKEY, FLUSHDB and OBJECT: their results and their work limits."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable
 from typing import Any

@@ -1,7 +1,5 @@
 """Lists beyond the limits of the other collection types, which feature level RELEASE_0_5 allows."""
 
-from __future__ import annotations
-
 import random
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Random sorted set and list commands, compared with a real redis-server."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable
 

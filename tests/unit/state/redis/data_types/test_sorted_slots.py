@@ -1,7 +1,5 @@
 """SCAN and LOCK.LIST on large hash slots: concurrent clients, several nodes, and the index behind them."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterable, Iterator
 from typing import Any

@@ -1,7 +1,5 @@
 """SORT: behavior that the comparison with Redis does not cover, and limits."""
 
-from __future__ import annotations
-
 import pytest
 
 from resplock import levels, limits

@@ -1,7 +1,5 @@
 """String commands and scripts, mixed with locks of every kind, against the reference model."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

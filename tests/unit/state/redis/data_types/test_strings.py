@@ -1,7 +1,5 @@
 """String keys as locks: when a write is a new grant, how waiters are served, and what is rejected."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

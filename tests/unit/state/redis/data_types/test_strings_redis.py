@@ -4,8 +4,6 @@ The table runs in this process on the wall clock, so times may differ by the del
 calls.
 """
 
-from __future__ import annotations
-
 import random
 import time
 from typing import Any

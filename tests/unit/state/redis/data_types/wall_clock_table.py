@@ -1,7 +1,5 @@
 """The resplock side of the comparisons with a real redis-server."""
 
-from __future__ import annotations
-
 import time
 from typing import Any
 

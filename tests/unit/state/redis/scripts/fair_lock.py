@@ -1,7 +1,5 @@
 """A fair lock modeled on Redisson's: its scripts, and a replica with many waiters."""
 
-from __future__ import annotations
-
 from resplock import levels
 from resplock.operations import ListPush, ZAdd
 from resplock.types import lock_name

@@ -1,7 +1,5 @@
 """Lua scripts modeled on those of lock libraries. More are in `tests.unit.script.lock_scripts`."""
 
-from __future__ import annotations
-
 REDLOCK_RB_LOCK = """
     if (redis.call("exists", KEYS[1]) == 0 and ARGV[3] == "yes")
             or redis.call("get", KEYS[1]) == ARGV[1] then

@@ -1,7 +1,5 @@
 """Random calls of the scripts that have native implementations, compared with the interpreter."""
 
-from __future__ import annotations
-
 from random import Random
 from unittest.mock import patch
 

@@ -1,7 +1,5 @@
 """Runs the same script on a lock table and on a real redis-server, and compares the replies."""
 
-from __future__ import annotations
-
 import socket
 from typing import Any
 

@@ -4,8 +4,6 @@ The scripts are modeled on those of Redisson and Symfony Lock. Key a is always a
 sorted set.
 """
 
-from __future__ import annotations
-
 from random import Random
 
 import hiredis

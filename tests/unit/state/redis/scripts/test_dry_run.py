@@ -3,8 +3,6 @@
 For other commands, see `test_table_model` and `tests.unit.node.requests.test_contended_fast_path`.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable
 

@@ -1,7 +1,5 @@
 """A script may declare the empty key, but cannot create it."""
 
-from __future__ import annotations
-
 from resplock import operations as ops
 from resplock.state.redis import native_hashes
 from tests.unit.state.memory.exhaustion import CommandReplica

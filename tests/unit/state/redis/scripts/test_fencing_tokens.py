@@ -1,7 +1,5 @@
 """The token of Redisson's RFencedLock is the version of the lock."""
 
-from __future__ import annotations
-
 import pytest
 
 from resplock import levels

@@ -1,7 +1,5 @@
 """Function libraries: Redis compatibility, determinism and limits."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from resplock import levels, limits

@@ -4,8 +4,6 @@ Each script is modeled on its library's; those of redis-py are the originals. Sc
 hashes or sorted sets are in test_collection_scripts.py.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from random import Random

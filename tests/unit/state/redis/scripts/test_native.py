@@ -1,7 +1,5 @@
 """Native implementations of well-known scripts behave exactly like the interpreter."""
 
-from __future__ import annotations
-
 import re
 from unittest.mock import patch
 

@@ -1,7 +1,5 @@
 """The native release of Redisson's read lock behaves exactly like the interpreter."""
 
-from __future__ import annotations
-
 import re
 from random import Random
 from unittest.mock import patch

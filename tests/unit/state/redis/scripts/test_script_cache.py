@@ -1,7 +1,5 @@
 """The replicated LRU order of the script cache, and its fairness between users."""
 
-from __future__ import annotations
-
 import pytest
 
 from resplock import levels, limits

@@ -1,7 +1,5 @@
 """TIME in scripts: Unix time, but without forward jumps while keys may depend on it."""
 
-from __future__ import annotations
-
 import pytest
 
 from resplock import levels

@@ -1,7 +1,5 @@
 """Scripts that select a database: rollback, dry runs, events, limits, and the log format."""
 
-from __future__ import annotations
-
 import msgspec
 import pytest
 

@@ -1,7 +1,5 @@
 """Limits of scripts and transactions, and the state after a limit is reached."""
 
-from __future__ import annotations
-
 import pytest
 
 from resplock.operations import (

@@ -1,7 +1,5 @@
 """The interpreter's shortcut for permitted keys decides as the full permission check does."""
 
-from __future__ import annotations
-
 from itertools import product
 from unittest.mock import patch
 

@@ -1,7 +1,5 @@
 """Scripts on the lock table: access rules, the script cache, limits and determinism."""
 
-from __future__ import annotations
-
 import pytest
 
 from resplock import levels, limits

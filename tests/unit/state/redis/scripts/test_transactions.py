@@ -1,7 +1,5 @@
 """Transactions on the lock table: atomic execution, WATCH, and limits."""
 
-from __future__ import annotations
-
 import msgspec
 import pytest
 

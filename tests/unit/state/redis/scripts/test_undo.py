@@ -1,7 +1,5 @@
 """Scripts and transactions that reach a limit leave the state unchanged."""
 
-from __future__ import annotations
-
 import random
 from typing import Any
 
