@@ -16,14 +16,12 @@ gets its reply, and carries an increasing fencing token. The packages, from the 
     script/       an interpreter for the Lua that lock libraries use           pure
     acl/          Redis ACL rules and permission checks                        pure
     operations/   the request and answer types that resp and state share       pure
+    cluster/      node addresses, and the nodes' combined status               pure
+    keys/         glob matching, key patterns and the masking of values        pure
+    system/       the installed build, standard streams and text files         I/O
 
-All packages share types.py, errors.py, levels.py, limits/, glob.py, key_patterns.py and addresses.py.
-masking.py hides values that may be secrets.
-once_markers.py tells the success markers of `resplock run --once` from locks.
-streams.py writes to stdout and stderr without blocking or raising. cluster_status.py aggregates the nodes'
-status replies. resolver.py looks up host names for the server.
-compiled.py selects the compiled (mypyc) or the pure-Python build, and build.py identifies the running build.
-text_files.py decodes hand-written files. Each package's `__init__.py` lists its modules.
+All packages share types.py, errors.py, levels.py and limits/. compiled.py selects the compiled (mypyc) or the
+pure-Python build. Each package's `__init__.py` lists its modules.
 
 The path of a LOCK.ACQUIRE on the leader:
 

@@ -13,7 +13,7 @@ from typing import Any, Literal, TypeAlias
 import msgspec
 
 from resplock import limits
-from resplock.addresses import PEER_PORT_OFFSET, WILDCARD_HOSTS, Address, ClusterNode
+from resplock.cluster.addresses import PEER_PORT_OFFSET, WILDCARD_HOSTS, Address, ClusterNode
 from resplock.errors import ConfigError
 
 OnFollower: TypeAlias = Literal["forward", "redirect"]

@@ -12,12 +12,12 @@ from typing import Any
 
 import click
 
-from resplock.addresses import Address, ClusterNode, join_host, parse_address
 from resplock.cli import options
 from resplock.cli.certs import DevCertificates
 from resplock.cli.common import sources
 from resplock.cli.common.parameters import ENVIRONMENT_CONTEXT, ExpandedPath, with_options
 from resplock.cli.supervisor import Supervisor
+from resplock.cluster.addresses import Address, ClusterNode, join_host, parse_address
 from resplock.errors import ConfigError, ResplockError
 
 _NODES_MAX = 9

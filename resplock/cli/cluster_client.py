@@ -16,8 +16,8 @@ from contextlib import contextmanager
 from types import FrameType
 from typing import Any
 
-from resplock.addresses import split_host
 from resplock.cli.common.target import Target
+from resplock.cluster.addresses import split_host
 
 _CONNECT_TIMEOUT_S = 2.0
 _REPLY_TIMEOUT_S = 5.0

@@ -7,11 +7,11 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from resplock.addresses import connectable_host, join_host
 from resplock.cli.common import parameters
 from resplock.cli.common.connection import console_connection_options
 from resplock.cli.common.target import Target
 from resplock.cli.common.usage import SectionedCommand
+from resplock.cluster.addresses import connectable_host, join_host
 
 if TYPE_CHECKING:
     from resplock.console.nodes import Node

@@ -5,7 +5,7 @@ from typing import cast
 
 from resplock import levels
 from resplock.cli.common.target import Target, is_denied
-from resplock.cluster_status import NodeStatus, StatusUnavailable
+from resplock.cluster.status import NodeStatus, StatusUnavailable
 
 _TIMEOUT_S = 2.0
 

@@ -10,14 +10,14 @@ from collections.abc import Collection, Sequence
 
 import click
 
-from resplock.addresses import split_host
 from resplock.cli.cluster_client import NodeClient, Unavailable
 from resplock.cli.common.connection import connection_options
 from resplock.cli.common.parameters import ENVIRONMENT_CONTEXT
 from resplock.cli.common.target import Target
 from resplock.cli.common.units import Duration
 from resplock.cli.common.usage import SectionedCommand
-from resplock.cluster_status import NodeStatus
+from resplock.cluster.addresses import split_host
+from resplock.cluster.status import NodeStatus
 
 _REPLY_TIMEOUT_S = 10.0
 _RETRY_INTERVAL_S = 0.25

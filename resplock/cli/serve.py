@@ -5,10 +5,10 @@ from typing import Any
 
 import click
 
-from resplock.addresses import Address
 from resplock.cli import options
 from resplock.cli.common import sources
 from resplock.cli.common.parameters import ENVIRONMENT_CONTEXT, with_options
+from resplock.cluster.addresses import Address
 from resplock.config import Settings, resolve_settings
 from resplock.errors import ConfigError, ResplockError
 from resplock.server.membership.cluster_list import read_list

@@ -15,7 +15,7 @@ import msgspec
 
 from resplock.cli.common.usage import did_you_mean, needless_setting
 from resplock.errors import ConfigError
-from resplock.text_files import CURLY_QUOTES, decode
+from resplock.system.text_files import CURLY_QUOTES, decode
 
 _BARE_VALUE = re.compile(r"^([^=#\n]+=[ \t]*)([\w+-][\w+.: -]*?)(?=[ \t]*(?:#|$))", re.MULTILINE)
 """Matches a key and its value, if that is a number, a boolean, a date or a time."""

@@ -9,13 +9,13 @@ from typing import Any, NoReturn
 
 import click
 
-from resplock.addresses import split_host
 from resplock.cli.common.connection import node_list_options
 from resplock.cli.common.parameters import ENVIRONMENT_CONTEXT
 from resplock.cli.common.target import Target
 from resplock.cli.common.usage import SectionedCommand
 from resplock.cli.node_query import query_status
-from resplock.cluster_status import (
+from resplock.cluster.addresses import split_host
+from resplock.cluster.status import (
     ClusterStatus,
     NodeRow,
     NodeStatus,

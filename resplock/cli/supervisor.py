@@ -13,14 +13,14 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
-from resplock.addresses import ClusterNode
 from resplock.cli.certs import DevCertificates
 from resplock.cli.common.messages import flush_streams, open_streams, print_line
 from resplock.cli.common.prctl import set_parent_death_signal
 from resplock.cli.common.sources import ENVIRONMENT_PREFIX
 from resplock.cli.common.target import Target
 from resplock.cli.node_query import query_status
-from resplock.cluster_status import StatusUnavailable
+from resplock.cluster.addresses import ClusterNode
+from resplock.cluster.status import StatusUnavailable
 
 _LEADER_POLL_INTERVAL_S = 0.05
 _STOP_TIMEOUT_S = 15.0

@@ -10,13 +10,13 @@ from typing import Any, TypeAlias
 
 import msgspec
 
-from resplock import glob
 from resplock.client.protocol.history import client_label
 from resplock.console.client import Argument, Client, Rejected, Unreachable
 from resplock.console.key_ids import encode_key
 from resplock.console.search_text import matches_metadata, show, to_glob
-from resplock.masking import is_from_lock_command, mask, may_be_value
-from resplock.once_markers import describes_marker
+from resplock.keys import glob
+from resplock.keys.masking import is_from_lock_command, mask, may_be_value
+from resplock.keys.once_markers import describes_marker
 from resplock.resp.quoting import readable
 
 PAGE_SIZE = 50

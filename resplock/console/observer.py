@@ -14,8 +14,8 @@ from typing import Any
 
 import msgspec
 
-from resplock.addresses import split_host
-from resplock.cluster_status import (
+from resplock.cluster.addresses import split_host
+from resplock.cluster.status import (
     ClusterStatus,
     NodeRow,
     NodeStatus,

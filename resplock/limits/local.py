@@ -153,7 +153,7 @@ EVENTS_PER_TURN = 512
 EVENT_BYTES_PER_TURN = 4 << 20
 """Event bytes sent to all subscribers per turn. The remaining events wait for the next turn."""
 EVENT_STEPS_PER_TURN = 128 * 1024
-"""Glob steps (see `resplock.glob`) per turn for matching events to patterns: about 5 ms."""
+"""Glob steps (see `resplock.keys.glob`) per turn for matching events to patterns: about 5 ms."""
 EVENTS_QUEUED_MAX = 250_000
 """Events waiting to be published. Above this, event subscribers are disconnected."""
 PATTERNS_MAX = 1024

@@ -274,8 +274,8 @@ LIST_BYTES_MAX = 1 << 20
 LIST_EXAMINED_MAX = 10_000
 """Locks that one LOCK.LIST page scans, even if none match."""
 LIST_STEPS_MAX = 256 * 1024
-"""Glob steps (see `resplock.glob`) for the filters of one LOCK.LIST page: about 10 ms. A typical glob costs
-one step per byte, so a page can scan 10,000 keys of 26 bytes.
+"""Glob steps (see `resplock.keys.glob`) for the filters of one LOCK.LIST page: about 10 ms. A typical glob
+costs one step per byte, so a page can scan 10,000 keys of 26 bytes.
 """
 LCS_CELLS_MAX: Final = 64 * 1024
 """The largest product of the two value lengths that LCS accepts: 5 ms."""
@@ -289,7 +289,7 @@ SCAN_EXAMINED_MAX = 2_000
 KEYS_EXAMINED_MAX = 50_000
 """KEYS is rejected above this many keys, because it scans all of them without yielding: 50 to 150 ms."""
 KEYS_STEPS_MAX = 2 << 20
-"""Glob steps (see `resplock.glob`) for one KEYS: about 80 ms."""
+"""Glob steps (see `resplock.keys.glob`) for one KEYS: about 80 ms."""
 USERS_MAX: Final = 1000
 ARGUMENT_BYTES_MAX = 64 * 1024
 """Length of an argument, unless it is a value (see `redis.value_arguments`), which may fill its command."""

@@ -100,7 +100,7 @@ class Key(Text, frozen=True, kw_only=True):
 
 
 class Pattern(Text, frozen=True, kw_only=True):
-    """A glob pattern. See `resplock.glob`."""
+    """A glob pattern. See `resplock.keys.glob`."""
 
     minimum: int = 1
     maximum: int = limits.PATTERN_BYTES_MAX

@@ -14,8 +14,8 @@ from typing import Any
 
 import msgspec
 
-from resplock import glob
 from resplock.errors import CommandError
+from resplock.keys import glob
 from resplock.resp.arguments import (
     Argument,
     Block,

@@ -23,7 +23,7 @@ import structlog
 
 from resplock import levels, limits
 from resplock.acl.permissions import Permissions
-from resplock.addresses import is_loopback
+from resplock.cluster.addresses import is_loopback
 from resplock.config import Settings
 from resplock.errors import ConfigError
 from resplock.operations import User

@@ -14,7 +14,7 @@ from pathlib import Path
 import msgspec
 
 from resplock import limits
-from resplock.addresses import split_host
+from resplock.cluster.addresses import split_host
 from resplock.config import Settings
 from resplock.errors import ConfigError, DirectoryInUse, ResplockError, StorageError
 from resplock.node.messages import decode, encode

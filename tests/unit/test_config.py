@@ -4,7 +4,8 @@ from typing import Any
 
 import pytest
 
-from resplock.addresses import (
+from resplock.cli.serve import serve
+from resplock.cluster.addresses import (
     Address,
     ClusterNode,
     join_host,
@@ -12,7 +13,6 @@ from resplock.addresses import (
     parse_cluster,
     split_host,
 )
-from resplock.cli.serve import serve
 from resplock.config import Settings, resolve_settings
 from resplock.errors import ConfigError
 

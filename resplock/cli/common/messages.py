@@ -1,11 +1,11 @@
 """Best-effort progress messages for the user.
 
-Invariant: a failure to write a message has no other effect. See `resplock.streams`.
+Invariant: a failure to write a message has no other effect. See `resplock.system.streams`.
 """
 
 from functools import cache
 
-from resplock.streams import StandardStream, reserve_standard_fds
+from resplock.system.streams import StandardStream, reserve_standard_fds
 
 _STDOUT, _STDERR = 1, 2
 

@@ -13,7 +13,7 @@ import click
 from click.core import ParameterSource
 
 from resplock.errors import ConfigError
-from resplock.text_files import decode
+from resplock.system.text_files import decode
 
 Callback = Callable[[click.Context, click.Parameter, Any], Any]
 

@@ -9,7 +9,8 @@ Invariant: a filter may pass too many keys, but never omits a selected one.
 import re
 from collections.abc import Sequence
 
-from resplock import glob, limits
+from resplock import limits
+from resplock.keys import glob
 
 _REDISSON_KEY = re.compile(
     rb"redisson_lock_(?:token|queue|timeout):(.+)"

@@ -16,7 +16,7 @@ from resplock.client.lock_base import DEFAULT_DEPENDENCIES
 from resplock.client.protocol.commands import parse_lock_info
 from resplock.client.protocol.retries import send_with_retries
 from resplock.client.runtime.sync_runtime import SyncRuntime
-from resplock.once_markers import describes_marker, marker_key
+from resplock.keys.once_markers import describes_marker, marker_key
 
 
 class OnceMarker:

@@ -9,7 +9,8 @@ FIFO queue, while other commands proceed. Queries and LOCK.KEEPALIVE each have t
 from collections import deque
 from collections.abc import Callable, Sequence
 
-from resplock import glob, limits
+from resplock import limits
+from resplock.keys import glob
 from resplock.node.requests.backlog import RULES_CHANGED
 from resplock.operations import KeepAlive, Query, RandomElements, Result, ScanElements, keys_read_by
 from resplock.server.clients.connection import Connection

@@ -15,7 +15,7 @@ from typing import Protocol
 
 import msgspec
 
-from resplock.addresses import WILDCARD_HOSTS, join_host, split_host
+from resplock.cluster.addresses import WILDCARD_HOSTS, join_host, split_host
 from resplock.config import Settings
 from resplock.raft.entries import Configuration, Member
 from resplock.types import NodeId, Term

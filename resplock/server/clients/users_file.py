@@ -22,7 +22,7 @@ from resplock.server.clients.access_control.users_marker import UsersMarker
 from resplock.server.clocks import now_ms
 from resplock.server.engine import Engine
 from resplock.server.process.tasks import raise_task_error
-from resplock.text_files import decode
+from resplock.system.text_files import decode
 
 logger = structlog.get_logger()
 

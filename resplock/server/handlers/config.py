@@ -7,9 +7,10 @@ from typing import Any, TypeAlias
 
 import msgspec
 
-from resplock import glob, limits
+from resplock import limits
 from resplock.config import LogLevel
 from resplock.errors import CommandError
+from resplock.keys import glob
 from resplock.resp.binder import LocalCall
 from resplock.resp.quoting import verbatim
 from resplock.resp.validation import parse_integer

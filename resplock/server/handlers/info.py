@@ -16,7 +16,7 @@ from functools import partial
 from statistics import fmean
 from typing import TypeAlias
 
-from resplock import __version__, build
+from resplock import __version__
 from resplock.limits import SLOTS
 from resplock.server.clients.connection import Connection
 from resplock.server.clients.topology import SHARD_NAME
@@ -32,6 +32,7 @@ from resplock.server.reporting import logs
 from resplock.server.reporting.histogram import DurationHistogram
 from resplock.server.reporting.observer import Observer
 from resplock.state.table import LockTable
+from resplock.system import build
 
 Fields: TypeAlias = dict[str, object]
 

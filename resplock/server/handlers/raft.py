@@ -2,8 +2,14 @@
 
 from typing import Any
 
-from resplock import __version__, build, levels
-from resplock.addresses import WILDCARD_HOSTS, Address, check_node_id, parse_address, split_host
+from resplock import __version__, levels
+from resplock.cluster.addresses import (
+    WILDCARD_HOSTS,
+    Address,
+    check_node_id,
+    parse_address,
+    split_host,
+)
 from resplock.errors import CommandError, ConfigError
 from resplock.node.admin_requests import (
     AddServer,
@@ -28,6 +34,7 @@ from resplock.server.handlers.context import Handler, ServerContext
 from resplock.server.membership.bootstrap import names_other_node
 from resplock.server.peers import Unreachable
 from resplock.server.process.memory_limit import effective_limit_bytes, memory_state
+from resplock.system import build
 from resplock.types import NodeId, key_of
 
 

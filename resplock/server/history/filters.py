@@ -4,8 +4,8 @@ from collections.abc import Callable, Sequence
 from itertools import groupby, takewhile
 from typing import Final
 
-from resplock import glob
-from resplock.masking import mask
+from resplock.keys import glob
+from resplock.keys.masking import mask
 from resplock.server.history.rows import (
     SEPARATOR,
     HoldRow,

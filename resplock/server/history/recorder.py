@@ -9,7 +9,8 @@ from collections import Counter
 from collections.abc import Iterable
 from typing import Final, Protocol
 
-from resplock import glob, limits
+from resplock import limits
+from resplock.keys import glob
 from resplock.node import Node
 from resplock.operations import unpack_sender
 from resplock.resp.quoting import printable

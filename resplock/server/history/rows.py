@@ -9,7 +9,7 @@ from typing import Final, Literal
 
 import msgspec
 
-from resplock.masking import mask
+from resplock.keys.masking import mask
 from resplock.operations import pack_sender, unpack_sender
 from resplock.state.components.records import Hold, Mode
 from resplock.state.journal.owners import CLEAR_BYTES_MAX

@@ -9,7 +9,7 @@ import sqlite3
 from time import monotonic
 from typing import Any, Final
 
-from resplock.key_patterns import pattern_of
+from resplock.keys.patterns import pattern_of
 from resplock.server.history.filters import Filter
 from resplock.server.history.rows import (
     FOREVER,

@@ -22,7 +22,7 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
-from resplock.key_patterns import in_fair_order
+from resplock.keys.patterns import in_fair_order
 from resplock.server.history.files import FILE_NAME
 from resplock.server.history.rows import (
     ContentionRow,

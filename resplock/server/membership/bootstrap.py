@@ -30,7 +30,7 @@ import msgspec
 import structlog
 
 from resplock import limits
-from resplock.addresses import Address, ClusterNode, is_loopback, parse_address, split_host
+from resplock.cluster.addresses import Address, ClusterNode, is_loopback, parse_address, split_host
 from resplock.config import Settings
 from resplock.errors import ConfigError, CorruptLog, CorruptSnapshot, LostEntries, StorageError
 from resplock.raft.entries import Configuration, Member

@@ -8,7 +8,7 @@ import os
 import string
 from pathlib import Path
 
-from resplock.addresses import ClusterNode, parse_cluster
+from resplock.cluster.addresses import ClusterNode, parse_cluster
 from resplock.errors import ConfigError
 
 _BYTES_MAX = 64 * 1024

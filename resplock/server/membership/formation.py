@@ -21,7 +21,7 @@ from typing import NamedTuple, TypeAlias
 import msgspec
 
 from resplock import levels
-from resplock.addresses import ClusterNode
+from resplock.cluster.addresses import ClusterNode
 from resplock.raft.entries import Member
 from resplock.server.disk.file_contents import ClusterFile
 from resplock.server.peers.handshake import Hello, is_peer_down

@@ -10,7 +10,7 @@ import structlog
 from msgspec.structs import replace
 
 from resplock import levels
-from resplock.addresses import Address
+from resplock.cluster.addresses import Address
 from resplock.config import Settings
 from resplock.errors import ConfigError, StorageError
 from resplock.raft.entries import Member

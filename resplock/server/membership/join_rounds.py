@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterable
 import structlog
 
 from resplock import limits
-from resplock.addresses import ClusterNode, split_host
+from resplock.cluster.addresses import ClusterNode, split_host
 from resplock.config import Settings
 from resplock.errors import ConfigError
 from resplock.node import NotReadyReason

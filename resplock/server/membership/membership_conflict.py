@@ -22,7 +22,7 @@ from pathlib import Path
 
 import structlog
 
-from resplock.addresses import split_host
+from resplock.cluster.addresses import split_host
 from resplock.errors import StorageError
 from resplock.node import Node, NotReadyReason, NotReadySource
 from resplock.raft.entries import Member

@@ -6,7 +6,7 @@ I/O layer.
 import asyncio
 import socket
 
-from resplock.addresses import PEER_PORT_OFFSET, WILDCARD_HOSTS, is_loopback, split_host
+from resplock.cluster.addresses import PEER_PORT_OFFSET, WILDCARD_HOSTS, is_loopback, split_host
 from resplock.config import Settings
 from resplock.errors import ConfigError
 from resplock.server.disk.file_contents import ClusterFile

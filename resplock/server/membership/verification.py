@@ -9,7 +9,7 @@ cluster at one instant. Only that ends a verification: a restart does not, whate
 
 from collections.abc import Callable, Sequence
 
-from resplock.addresses import ClusterNode
+from resplock.cluster.addresses import ClusterNode
 from resplock.node import Node, NotReadyReason, NotReadySource
 from resplock.raft.configurations import tombstone
 from resplock.raft.entries import Member

@@ -22,7 +22,7 @@ from prometheus_client.metrics_core import (
     Metric,
 )
 
-from resplock import __version__, build, compiled, levels, limits
+from resplock import __version__, compiled, levels, limits
 from resplock.server.disk.space import disk_space
 from resplock.server.handlers import ServerContext
 from resplock.server.handlers.memory import clients_bytes, resident_bytes
@@ -31,6 +31,7 @@ from resplock.server.process.memory_limit import effective_limit_bytes
 from resplock.server.reporting import logs
 from resplock.server.reporting.histogram import DurationHistogram
 from resplock.state.journal.sampling import Histogram
+from resplock.system import build
 
 _BUCKET_BOUNDS_US = [1 << power for power in range(6, 25)]
 """The histogram bucket boundaries, from 64 microseconds to 17 seconds."""

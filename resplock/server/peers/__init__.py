@@ -5,6 +5,7 @@ I/O layer.
     peers          all of a node's links, and the interface of this package
     links          the link to one peer: its sessions, and whether it is up
     dialer         connects to a member, and reconnects with backoff
+    resolver       looks up host names for the dialer
     listener       the peer port
     stream         one TCP connection
     security       TLS between nodes

@@ -12,7 +12,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 from resplock import limits
-from resplock.addresses import split_host
+from resplock.cluster.addresses import split_host
 from resplock.raft.entries import Member
 from resplock.server.clocks import now_ms
 from resplock.server.peers import handshake

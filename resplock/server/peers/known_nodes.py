@@ -20,7 +20,7 @@ from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
 from resplock import limits
-from resplock.addresses import split_host
+from resplock.cluster.addresses import split_host
 from resplock.config import Settings
 from resplock.raft.configurations import tombstone
 from resplock.raft.entries import Member

@@ -20,13 +20,12 @@ import msgspec
 import structlog
 
 from resplock import levels, limits
-from resplock.addresses import is_loopback
+from resplock.cluster.addresses import is_loopback
 from resplock.config import TlsCluster
 from resplock.raft import messages
 from resplock.raft.entries import Member
 from resplock.raft.log_reports import LogReport
 from resplock.raft.messages import Message
-from resplock.resolver import Resolver
 from resplock.server.peers import handshake
 from resplock.server.peers.dialer import Dialer
 from resplock.server.peers.framing import prefix
@@ -43,6 +42,7 @@ from resplock.server.peers.known_nodes import KnownNodes
 from resplock.server.peers.links import Link, Session
 from resplock.server.peers.listener import PeerListener
 from resplock.server.peers.peer_warnings import PeerWarnings
+from resplock.server.peers.resolver import Resolver
 from resplock.server.peers.security import PeerTls
 from resplock.server.peers.stream import Destination, Payload, Stream
 from resplock.server.tls import TlsReloader

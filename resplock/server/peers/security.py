@@ -26,7 +26,7 @@ from typing import TypeAlias
 from msgspec.structs import replace
 
 from resplock import levels, limits
-from resplock.addresses import split_host
+from resplock.cluster.addresses import split_host
 from resplock.config import TlsCluster
 from resplock.server.peers.handshake import (
     NO_SHARED_PASSWORD,

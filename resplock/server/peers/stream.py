@@ -13,7 +13,7 @@ from contextlib import suppress
 from typing import Any, NamedTuple, TypeAlias, cast
 
 from resplock import limits
-from resplock.addresses import join_host
+from resplock.cluster.addresses import join_host
 from resplock.raft.messages import PeerError
 from resplock.server.peers import handshake
 from resplock.server.peers.framing import PREFIX_BYTES, FrameDecoder

@@ -16,7 +16,7 @@ from typing import TextIO, cast
 import structlog
 
 from resplock.errors import StorageError
-from resplock.streams import StandardStream, reserve_standard_fds
+from resplock.system.streams import StandardStream, reserve_standard_fds
 
 logger = structlog.get_logger()
 

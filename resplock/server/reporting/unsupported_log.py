@@ -10,7 +10,7 @@ import re
 from typing import Final
 
 from resplock.errors import CommandError
-from resplock.key_patterns import pattern_of
+from resplock.keys.patterns import pattern_of
 from resplock.operations import LoggedQuery
 from resplock.redis.unsupported import NOT_ALLOWED_IN_SCRIPTS
 from resplock.resp.commands import find

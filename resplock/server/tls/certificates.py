@@ -10,7 +10,7 @@ import ssl
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any, NamedTuple, TypeAlias
 
-from resplock import glob
+from resplock.keys import glob
 
 Certificate: TypeAlias = Mapping[str, Any]
 """A certificate as `getpeercert` of the ssl module returns it."""

@@ -15,7 +15,7 @@ import select
 import ssl
 from typing import Any, Protocol, cast
 
-from resplock.addresses import join_host
+from resplock.cluster.addresses import join_host
 
 HANDSHAKE_ABANDONED = "the peer closed the connection during the TLS handshake"
 _HANDSHAKE_RECORD = 22

@@ -1,14 +1,14 @@
 """Share the history's space for lost holds among key patterns, so that cache keys do not crowd out locks.
 
-Pure. `resplock.key_patterns` defines patterns and their ancestors. The first loss in a pattern counts against
-its closest known ancestor, so keys such as `session:alice` use up the budget of `session:` and no other.
+Pure. `resplock.keys.patterns` defines patterns and their ancestors. The first loss in a pattern counts
+against its closest known ancestor, so keys such as `session:alice` use up only the budget of `session:`.
 
 Invariant: every dropped record is covered by a gap that the next `PatternDrops.collect` declares.
 """
 
 from typing import Final, final
 
-from resplock.key_patterns import ancestors_of, pattern_hash, pattern_of
+from resplock.keys.patterns import ancestors_of, pattern_hash, pattern_of
 from resplock.state.journal.records import LOST
 from resplock.state.journal.sampling import Drops, GapLog
 

@@ -20,8 +20,8 @@ from typing import TYPE_CHECKING, Final, final
 
 from resplock import limits
 from resplock import operations as ops
-from resplock.key_patterns import pattern_hash
-from resplock.once_markers import MARKER_INFIX, is_marker
+from resplock.keys.once_markers import MARKER_INFIX, is_marker
+from resplock.keys.patterns import pattern_hash
 from resplock.state.components.records import FREE_LOCK, Element, Hold, Lock, Mode, QueueEntry
 from resplock.state.journal.budgets import PatternDrops, PatternLimiter
 from resplock.state.journal.clients import may_share_pool

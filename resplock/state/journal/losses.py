@@ -7,8 +7,8 @@ Invariant: a hold that is forgotten within `WATCHED_MS` of its end is covered by
 
 from typing import Final, final
 
-from resplock.key_patterns import in_fair_order, pattern_hash
-from resplock.masking import mask
+from resplock.keys.masking import mask
+from resplock.keys.patterns import in_fair_order, pattern_hash
 from resplock.state.components.records import Hold, Mode
 from resplock.state.journal.budgets import PatternDrops
 from resplock.state.journal.records import LOST, MINUTE_MS, EndedHold, record_bytes

@@ -8,7 +8,8 @@ node serves each page, or when.
 from collections.abc import Callable
 from typing import Any, Final
 
-from resplock import glob, limits
+from resplock import limits
+from resplock.keys import glob
 from resplock.operations import Answer, ElementPage, ScanElements, WrongType
 from resplock.script.values import format_shortest
 from resplock.state.components.records import Mode

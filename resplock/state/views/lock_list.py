@@ -11,8 +11,9 @@ from collections.abc import Iterator
 
 import msgspec
 
-from resplock import glob, limits
+from resplock import limits
 from resplock.errors import CommandError
+from resplock.keys import glob
 from resplock.operations import ListLocks, LockInfo, LockPage
 from resplock.state.components.records import Hold, Lock
 from resplock.state.components.sorted_slots import position_of

@@ -16,9 +16,9 @@ the state between steps, so the state may change or be replaced by a snapshot.
 from itertools import islice
 from typing import Final, final
 
-from resplock import glob
+from resplock.keys import glob
+from resplock.keys.once_markers import is_marker
 from resplock.limits import SLOTS
-from resplock.once_markers import is_marker
 from resplock.state.components import sorted_slots
 from resplock.state.components.records import Lock, Mode
 from resplock.state.store import Store

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from resplock import compiled
-from resplock.build import source_kind
+from resplock.system.build import source_kind
 from tests.campaigns.drills import machines
 from tests.campaigns.drills.production import ProductionSite
 from tests.campaigns.drills.site import Site

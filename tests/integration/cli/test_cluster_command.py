@@ -16,10 +16,10 @@ import redis
 from redis.cluster import RedisCluster
 from redis.sentinel import Sentinel
 
-from resplock.build import source_kind
 from resplock.cli.common.target import Target
 from resplock.cli.node_query import query_status
-from resplock.cluster_status import StatusUnavailable
+from resplock.cluster.status import StatusUnavailable
+from resplock.system.build import source_kind
 from tests.framework.ports import free_ports
 from tests.framework.process import COMMAND, ProcessResult, environment, run
 from tests.framework.redis_process import RedisProcess

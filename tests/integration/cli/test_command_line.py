@@ -11,7 +11,7 @@ from urllib.parse import urlsplit
 import pytest
 
 from resplock import __version__
-from resplock.build import source_kind
+from resplock.system.build import source_kind
 from tests.framework.console import console
 from tests.framework.fixtures import MakeServer
 from tests.framework.process import COMMAND, START_LINE, ProcessResult, ServerProcess, run

@@ -88,7 +88,7 @@ def test_command_imports_no_compiled_module(
 
     monkeypatch.chdir(ROOT)
     paths = {path for patterns in GROUPS.values() for path in modules(patterns)}
-    assert "resplock/key_patterns.py" in paths
+    assert "resplock/keys/patterns.py" in paths
     assert paths.isdisjoint(f"{each.replace('.', '/')}.py" for each in profiles[name]["modules"])
 
 

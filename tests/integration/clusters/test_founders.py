@@ -3,7 +3,7 @@
 from msgspec.structs import replace
 
 from resplock import levels
-from resplock.addresses import parse_cluster
+from resplock.cluster.addresses import parse_cluster
 from resplock.server.disk.datadir import DataDirectory
 from resplock.server.membership.bootstrap import write_cluster
 from resplock.server.membership.formation import listed_member, new_cluster

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 import pytest
 from playwright.sync_api import Page, expect
 
-from resplock.masking import mask
+from resplock.keys.masking import mask
 from tests.framework.console import console
 from tests.framework.process import ServerProcess
 from tests.framework.waiting import eventually

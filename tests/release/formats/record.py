@@ -18,7 +18,7 @@ from typing import Any
 import msgspec
 
 KEPT = Path(__file__).parent / "kept"
-_OF_APPLY = ("state/**/*.py", "script/*.py", "redis/*.py", "operations/*.py", "glob.py")
+_OF_APPLY = ("state/**/*.py", "script/*.py", "redis/*.py", "operations/*.py", "**/glob.py")
 """The modules whose constants affect `apply`. Release 0.1.0 had different ones, and is not recorded again."""
 SEED, ENTRIES = 20_261_221, 4_000
 SENDERS = (b"", b"default\0\x00192.0.2.1:50000", b"team\0worker\x00192.0.2.2:50001")

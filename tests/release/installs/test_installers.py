@@ -30,7 +30,7 @@ SOURCES = {
 """The arguments that select the pure-Python and the compiled build. pip caches the wheel of a commit."""
 CASES = [(installer, source) for installer in INSTALLERS for source in SOURCES]
 CUT_DOWN = """
-GROUPS = {{"trial": ("glob.py",)}}
+GROUPS = {{"trial": ("keys/glob.py",)}}
 with open({counter!r}, "a") as counter:
     counter.write("x")
 
@@ -150,7 +150,7 @@ def test_sdist_contains_both_builds(machine: Machine, clone: Path) -> None:
 
 
 def test_compiled_build_fails_on_type_error_or_editable(machine: Machine, clone: Path) -> None:
-    (clone / "resplock" / "glob.py").write_text("count: int = 'text'\n")
+    (clone / "resplock" / "keys" / "glob.py").write_text("count: int = 'text'\n")
     for arguments, message in (("", "glob.py:1: error"), ("--editable", "cannot be editable")):
         failed = machine.attempt(f"uv pip install {arguments} {clone}/compiled")
         assert failed.returncode != 0

@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 
 from resplock.cli.status import table
-from resplock.cluster_status import (
+from resplock.cluster.status import (
     ClusterStatus,
     NodeStatuses,
     StatusUnavailable,

@@ -3,7 +3,7 @@ import pytest
 from resplock.console.client import Rejected, Unreachable
 from resplock.console.locks import parse_lock
 from resplock.console.owners import Owners
-from resplock.masking import mask
+from resplock.keys.masking import mask
 from tests.unit.console.fakes import FakeCluster, history_page, hold, lock
 
 MASKED = mask(b"worker-a").decode()

@@ -2,8 +2,9 @@ import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 
-from resplock import glob, limits
+from resplock import limits
 from resplock.console.search_text import matches_metadata, show, to_glob
+from resplock.keys import glob
 
 PIECES = st.sampled_from([*(bytes([each]) for each in b"*?[]\\ =\"'nx0\0\n\xff"), "я…".encode()])
 VALUES = st.lists(PIECES, min_size=1).map(b"".join)

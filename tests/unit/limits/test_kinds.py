@@ -11,7 +11,7 @@ from tests.unit.limits.sources import KINDS, PACKAGE, defined_in, read_by
 
 APPLY_MODULES = (
     *("state/**/*.py", "script/**/*.py", "redis/**/*.py", "operations/**/*.py"),
-    *("acl/catalog.py", "acl/permissions.py", "glob.py", "key_patterns.py", "types.py"),
+    *("acl/catalog.py", "acl/permissions.py", "keys/glob.py", "keys/patterns.py", "types.py"),
 )
 WITHOUT_EFFECT_ON_APPLY = {
     "DEADLINES_PRESORTED_PER_TICK": "timers fire in the same order",

@@ -26,8 +26,9 @@ from typing import NamedTuple
 
 import structlog
 
-from resplock import glob, limits
+from resplock import limits
 from resplock.errors import CommandError
+from resplock.keys import glob
 from resplock.operations import LockEvent, PublishedMessage
 from resplock.resp.events import (
     COMMAND_EVENTS,

@@ -14,8 +14,9 @@ node. `Connection.push` disconnects a subscriber that does not read its messages
 from collections.abc import Collection, Iterable, Iterator
 from typing import Protocol
 
-from resplock import glob, limits
+from resplock import limits
 from resplock.errors import CommandError
+from resplock.keys import glob
 from resplock.operations import PublishedMessage
 from resplock.resp.replies import encode
 from resplock.resp.values import Push
@@ -308,7 +309,7 @@ class PubSub:
         )
 
     def match_cost(self, size: int) -> int:
-        """Return the cost of matching a `size`-byte channel against all patterns, in `resplock.glob`
+        """Return the cost of matching a `size`-byte channel against all patterns, in `resplock.keys.glob`
         steps."""
         return _STEPS_PER_PATTERN * len(self._matchers) + size * self._steps_per_byte
 

@@ -12,7 +12,7 @@ from itertools import combinations
 from msgspec.structs import replace
 
 from resplock import levels
-from resplock.addresses import Address, ClusterNode
+from resplock.cluster.addresses import Address, ClusterNode
 from resplock.node import NotReadyReason, NotReadySource
 from resplock.raft.entries import Configuration, HardState, Member, SnapshotMeta
 from resplock.server.disk.file_contents import ClusterFile, Rivalry

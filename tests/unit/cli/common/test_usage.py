@@ -6,13 +6,13 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner, Result
 
-from resplock import build
 from resplock.cli import main
 from resplock.cli.common.usage import check_options
 from resplock.cli.history import history
 from resplock.cli.run import run
 from resplock.cli.serve import serve
 from resplock.cli.status import status
+from resplock.system import build
 
 
 def invoke(line: str) -> Result:

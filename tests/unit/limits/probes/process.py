@@ -9,7 +9,7 @@ from resplock.node.pacing import Pacing
 from resplock.server.process import heap
 from resplock.server.reporting.error_counts import OTHERS, ErrorCounts
 from resplock.server.reporting.throttled_warnings import ThrottledWarnings
-from resplock.streams import StandardStream
+from resplock.system.streams import StandardStream
 from tests.unit.limits.probes.harness import (
     Session,
     each,

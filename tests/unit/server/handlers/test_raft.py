@@ -10,7 +10,7 @@ import pytest
 from msgspec.structs import replace
 
 from resplock import levels
-from resplock.addresses import parse_address
+from resplock.cluster.addresses import parse_address
 from resplock.errors import CommandError
 from resplock.node.admin_requests import AddServer, RemoveServer, TransferLeadership
 from resplock.node.recovery.consistency_check import CheckResult

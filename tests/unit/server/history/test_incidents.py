@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from resplock import operations as ops
-from resplock.masking import mask
+from resplock.keys.masking import mask
 from resplock.server.clocks import unix_ms
 from resplock.server.history.merge import merge
 from resplock.server.history.rows import Query

@@ -10,7 +10,8 @@ from typing import Any
 
 import pytest
 
-from resplock import glob, limits
+from resplock import limits
+from resplock.keys import glob
 from resplock.server.clocks import unix_ms
 from resplock.server.history import ranking
 from resplock.server.history.filters import Filter

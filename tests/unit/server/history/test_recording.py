@@ -6,7 +6,7 @@ import pytest
 from structlog.testing import capture_logs
 
 from resplock import operations as ops
-from resplock.masking import mask
+from resplock.keys.masking import mask
 from resplock.server.clocks import now_ms, unix_ms
 from resplock.state.dry_run import DryRun
 from resplock.state.journal.budgets import PATTERN_BURST

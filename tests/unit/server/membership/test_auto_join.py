@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from resplock.addresses import Address, parse_cluster
+from resplock.cluster.addresses import Address, parse_cluster
 from resplock.config import Settings, resolve_settings
 from resplock.errors import ConfigError, StorageError
 from resplock.raft import configurations

@@ -15,7 +15,7 @@ from msgspec.structs import replace
 from structlog.testing import capture_logs
 
 from resplock import levels
-from resplock.addresses import parse_address, parse_cluster
+from resplock.cluster.addresses import parse_address, parse_cluster
 from resplock.config import Settings
 from resplock.errors import ConfigError, CorruptLog, StorageError, UnsupportedFormat
 from resplock.raft.entries import Configuration, Entry, EntryKind, HardState, Member

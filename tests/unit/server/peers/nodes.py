@@ -19,7 +19,7 @@ from typing import Any
 import uvloop
 
 from resplock import levels
-from resplock.addresses import split_host
+from resplock.cluster.addresses import split_host
 from resplock.config import TlsCluster
 from resplock.raft.entries import Member
 from resplock.raft.log_reports import LogReport

@@ -6,7 +6,7 @@ from typing import Any
 import msgspec
 import pytest
 
-from resplock.addresses import parse_address, parse_cluster
+from resplock.cluster.addresses import parse_address, parse_cluster
 from resplock.raft.configurations import tombstone
 from resplock.server.peers import Unreachable
 from resplock.server.peers.handshake import ConnectionKind, hello

@@ -9,7 +9,7 @@ import pytest
 from msgspec.structs import replace
 
 from resplock import limits
-from resplock.addresses import join_host
+from resplock.cluster.addresses import join_host
 from resplock.config import TlsCluster
 from resplock.server.peers import Unreachable, handshake
 from resplock.server.peers.handshake import ConnectionKind

@@ -10,7 +10,7 @@ import pytest
 
 from resplock import limits
 from resplock.server.reporting.logs import format_dropped_lines
-from resplock.streams import StandardStream
+from resplock.system.streams import StandardStream
 
 PIPE_BYTES = 65_536
 LINE = "x" * 99 + "\n"

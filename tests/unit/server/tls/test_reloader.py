@@ -8,8 +8,8 @@ from typing import Any
 import pytest
 from structlog.testing import capture_logs
 
-from resplock.addresses import parse_cluster
 from resplock.cli.common.target import with_tls_advice
+from resplock.cluster.addresses import parse_cluster
 from resplock.config import Settings
 from resplock.errors import ConfigError
 from resplock.server.tls import TlsReloader

@@ -6,7 +6,7 @@ import pytest
 
 from resplock import levels
 from resplock import operations as ops
-from resplock.key_patterns import pattern_hash, pattern_of
+from resplock.keys.patterns import pattern_hash, pattern_of
 from resplock.state.journal.journal import Journal
 from resplock.state.journal.sampling import BURST
 from resplock.state.journal.waits import POLLERS_MAX

@@ -10,8 +10,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 from structlog.testing import capture_logs
 
-from resplock import glob, limits
+from resplock import limits
 from resplock.errors import CommandError
+from resplock.keys import glob
 from resplock.operations import LockEvent
 from resplock.resp.events import (
     EVENT_TYPES,

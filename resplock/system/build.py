@@ -7,7 +7,7 @@ from pathlib import Path
 
 from resplock import compiled
 
-_FILE = Path(__file__).parent / "build.txt"
+_FILE = Path(__file__).parents[1] / "build.txt"
 
 
 def commit() -> str:

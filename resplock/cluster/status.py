@@ -8,7 +8,7 @@ from typing import Any, TypeAlias
 
 import msgspec
 
-from resplock.addresses import PEER_PORT_OFFSET, split_host
+from resplock.cluster.addresses import PEER_PORT_OFFSET, split_host
 
 NodeStatus: TypeAlias = dict[str, Any]
 """The reply to RAFT.STATUS, by field."""

@@ -6,7 +6,7 @@ import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 
-from resplock import glob
+from resplock.keys import glob
 from resplock.limits import PATTERN_BYTES_MAX
 from tests.unit.resp.real_redis import RealRedis
 
