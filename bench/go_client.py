@@ -13,7 +13,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from bench.output.results import Measurement, run
-from bench.systems.servers import ROOT, Resplock, data_parent, output_of, report_header
+from bench.systems.servers import ROOT, Resplock, data_parent, fetch_go, output_of, report_header
 
 SOURCE = ROOT / "bench" / "gobench"
 METRICS = (("cycles_per_s", "lock cycles", "/s"), ("cpu_us", "CPU time per cycle", "us"))
@@ -40,7 +40,7 @@ def compare(
 
 
 def measure(options: argparse.Namespace) -> Iterator[Measurement]:
-    go = f"{output_of([str(ROOT / 'scripts' / 'fetch-go')])}/go"
+    go = fetch_go()
     parent = data_parent()
     with tempfile.TemporaryDirectory() as directory:
         program = f"{directory}/gobench"

@@ -34,7 +34,7 @@ jobs:
           init-shell: none
       - name: Install the server's Python, which Debian lacks
         run: micromamba create --yes --prefix "$PWD/.tools/python" --override-channels --channel conda-forge "python=$(cat .python-version)"
-      - run: for tool in go java new-gcc node; do "scripts/fetch-$tool"; done >>"$GITHUB_PATH"
+      - run: tools=$(scripts/fetch go java gcc node) && echo "PATH=$tools" >>"$GITHUB_ENV"
       - run: ${{ inputs.command }}
         timeout-minutes: 340 # GitHub cancels a job after 360, without its logs
       - uses: actions/upload-artifact@v6

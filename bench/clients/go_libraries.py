@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from bench.output.report import Point
 from bench.systems.peer import ExternalServer
 from bench.systems.security import KEY_PREFIX, Security
-from bench.systems.servers import ROOT, Server, output_of
+from bench.systems.servers import ROOT, Server, fetch_go, output_of
 
 SOURCE = ROOT / "bench" / "gobench"
 
@@ -18,7 +18,7 @@ class GoLibraries:
         self._flags = security.client_flags()
         self._binary = ROOT / "build" / "gobench-deployed"
         self._numbers = itertools.count(1)
-        go = f"{output_of([str(ROOT / 'scripts' / 'fetch-go')])}/go"
+        go = fetch_go()
         output_of([go, "build", "-o", str(self._binary), "./deployed"], SOURCE)
         module = output_of([go, "list", "-m", "github.com/go-redsync/redsync/v4"], SOURCE)
         self.redsync_version = f"redsync {module.split()[1]}"

@@ -11,7 +11,7 @@ from pathlib import Path
 
 from bench.contention.metrics import Grant
 from bench.systems.security import KEY_PREFIX, PASSWORD, USER
-from bench.systems.servers import ROOT, Server, find_program, output_of
+from bench.systems.servers import ROOT, Server, fetch_go, find_program, output_of
 
 SOURCES = Path(__file__).parent
 BUILD = ROOT / "build" / "contention"
@@ -19,8 +19,7 @@ BUILD = ROOT / "build" / "contention"
 
 def go(system: str) -> list[str]:
     """Build the Go driver, and return its command for `resplock` or `etcd`. Raises BenchError."""
-    tools = output_of([str(ROOT / "scripts" / "fetch-go")])
-    output_of([f"{tools}/go", "build", "-o", str(BUILD / "driver")], SOURCES)
+    output_of([fetch_go(), "build", "-o", str(BUILD / "driver")], SOURCES)
     return [str(BUILD / "driver"), system]
 
 

@@ -12,7 +12,7 @@ from bench.go_client import SOURCE
 from bench.output.terminal import bar, progress
 from bench.systems.cluster import Cluster, Node
 from bench.systems.security import KEY_PREFIX, PASSWORD, USER, Security
-from bench.systems.servers import ROOT, BenchError, cpu_s_of, output_of
+from bench.systems.servers import BenchError, cpu_s_of, fetch_go, output_of
 
 NODES = 3
 CHART_MEMORY_MIB = 768
@@ -41,7 +41,7 @@ def chart_cluster(parent: Path, security: Security, *flags: str) -> Cluster:
 
 def generator_command(cluster: Cluster, security: Security, held: int) -> list[str]:
     """Build the load generator, and return its command line without the length of the run."""
-    go = f"{output_of([str(ROOT / 'scripts' / 'fetch-go')])}/go"
+    go = fetch_go()
     program = str(cluster.nodes[0].parent / "endurance")
     output_of([go, "build", "-o", program, "./endurance"], SOURCE)
     urls = ",".join(f"rediss://{USER}:{PASSWORD}@{node.host}:{node.port}" for node in cluster.nodes)

@@ -15,7 +15,15 @@ from bench.contention import drivers
 from bench.output.results import Measurement, run
 from bench.systems.cluster import Cluster
 from bench.systems.security import KEY_PREFIX, PASSWORD, USER, Security
-from bench.systems.servers import ROOT, BenchError, cpu_s_of, data_parent, output_of, report_header
+from bench.systems.servers import (
+    ROOT,
+    BenchError,
+    cpu_s_of,
+    data_parent,
+    fetch_go,
+    output_of,
+    report_header,
+)
 
 BUILD = ROOT / "build" / "java-client"
 UNITS = {"cycles": "/s", "handoffs": "/s", "CPU time per cycle": "us"}
@@ -39,7 +47,7 @@ WORKLOADS = (
 
 def build() -> dict[str, list[str]]:
     """Build the drivers, and return the command for each library. Raises BenchError."""
-    go = f"{output_of([str(ROOT / 'scripts' / 'fetch-go')])}/go"
+    go = fetch_go()
     output_of([go, "build", "-o", str(BUILD / "cycles"), "./cycles"], go_client.SOURCE)
     drivers.redisson()  # our driver shares its jars and its client configuration
     path = f"{BUILD}:{drivers.BUILD}:{drivers.BUILD}/*"

@@ -39,8 +39,8 @@ class BenchError(Exception):
 
 
 def find_program(name: str, hint: str) -> str:
-    """Return a program's path, searching PATH and then .tools/bin, which scripts/fetch-redis fills."""
-    path = os.pathsep.join([os.environ.get("PATH", os.defpath), str(ROOT / ".tools" / "bin")])
+    """Return a program's path, searching PATH and then where `scripts/fetch redis` installs."""
+    path = os.pathsep.join([os.environ.get("PATH", os.defpath), str(ROOT / ".tools/redis/bin")])
     found = shutil.which(name, path=path)
     if found is None:
         raise BenchError(f"{name} is missing: {hint}")
@@ -50,7 +50,12 @@ def find_program(name: str, hint: str) -> str:
 def c_compiler() -> list[str]:
     """Return the command that compiles our C programs. CC may have several words, as in `ccache gcc`."""
     name, *words = shlex.split(os.environ.get("CC") or "gcc")
-    return [find_program(name, "run `make bench`, or scripts/fetch-gcc"), *words, "-std=c23", "-O2"]
+    return [
+        find_program(name, "run `make bench`, or `scripts/fetch cc`"),
+        *words,
+        "-std=c23",
+        "-O2",
+    ]
 
 
 def data_parent() -> Path:
@@ -220,7 +225,7 @@ class Redis(Server):
         return "redis-server " + output_of([self._program(), "--version"]).split()[2][2:]
 
     def _program(self) -> str:
-        return find_program("redis-server", "run `make bench`, or scripts/fetch-redis")
+        return find_program("redis-server", "run `make bench`, or `scripts/fetch redis`")
 
 
 class Build(NamedTuple):
@@ -291,6 +296,13 @@ def output_of(command: list[str], directory: Path = ROOT) -> str:
     if done.returncode:
         raise BenchError(f"{' '.join(command)} failed:\n{done.stderr.strip()}")
     return done.stdout.strip()
+
+
+def fetch_go() -> str:
+    """Return the path of a recent `go`, installing it if necessary. Raises BenchError."""
+    found = shutil.which("go", path=output_of([str(ROOT / "scripts" / "fetch"), "go"]))
+    assert found is not None
+    return found
 
 
 def file_system(path: Path) -> str:

@@ -18,7 +18,7 @@ from tests.framework.process import environment
 from tests.framework.waiting import eventually
 
 SETTINGS = {
-    "PATH": f"{ROOT}/.venv/bin:{os.environ['PATH']}:{ROOT}/.tools/bin",
+    "PATH": f"{ROOT}/.venv/bin:{os.environ['PATH']}:{ROOT}/.tools/redis/bin",
     "TERM": "dumb",
     "COLUMNS": "200",
     # `make test ARGS=...` exports both, and the examples' `make run` would pass them to the server.

@@ -7,12 +7,12 @@ import pytest
 
 from tests import ROOT
 
-TOOLS = ROOT / ".tools" / "bin"
-"""The directory in which scripts/fetch-redis installs missing programs."""
+TOOLS = ROOT / ".tools" / "redis" / "bin"
+"""The directory in which `scripts/fetch redis` installs Redis's programs if they are missing."""
 
 
 def find_tool(name: str) -> str:
-    """Return a program's path, searching PATH and then .tools/bin. Fail the test if it is missing.
+    """Return a program's path, searching PATH and then `TOOLS`. Fail the test if it is missing.
 
     With SKIP_MISSING_TOOLS, which `make test` sets if it runs only unit tests, skip the test instead.
     """
@@ -22,8 +22,8 @@ def find_tool(name: str) -> str:
         pytest.skip(f"needs {name}, which `make test-tools` fetches")
     if found is None:
         pytest.fail(
-            f"this test needs {name}, which is neither on PATH nor in .tools/bin. `make test-all` "
-            f"tries to fetch it (run scripts/fetch-redis to see why that failed). To install it: "
+            f"this test needs {name}, which is not on PATH. `make test-all` "
+            f"tries to fetch it (run `scripts/fetch redis` to see why that failed). To install it: "
             f"redis-tools, redis-server and strace on Debian and Ubuntu, redis and strace elsewhere.",
             pytrace=False,
         )

@@ -129,11 +129,11 @@ class UniqueKeys(yaml.SafeLoader):
 
 @pytest.fixture(scope="module", autouse=True)
 def _helm_on_path() -> Iterator[None]:
-    fetched = subprocess.run([ROOT / "scripts/fetch-kubernetes"], capture_output=True, text=True)
+    fetched = subprocess.run([ROOT / "scripts/fetch", "helm"], capture_output=True, text=True)
     if fetched.returncode:
         pytest.skip(fetched.stderr)
     with pytest.MonkeyPatch.context() as patch:
-        patch.setenv("PATH", fetched.stdout.strip(), prepend=":")
+        patch.setenv("PATH", fetched.stdout.strip())
         yield
 
 

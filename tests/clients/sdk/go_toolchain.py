@@ -14,10 +14,10 @@ SDK = ROOT / "sdk" / "go"
 @cache
 def variables() -> dict[str, str]:
     """Return the environment variables that select a recent Go. Raises CannotFetch."""
-    done = subprocess.run([ROOT / "scripts" / "fetch-go"], capture_output=True, text=True)
+    done = subprocess.run([ROOT / "scripts" / "fetch", "go"], capture_output=True, text=True)
     if done.returncode:
         raise CannotFetch(done.stderr.strip())
-    return {"PATH": f"{done.stdout.strip()}:{os.environ['PATH']}", "GOTOOLCHAIN": "local"}
+    return {"PATH": done.stdout.strip(), "GOTOOLCHAIN": "local"}
 
 
 def build(source: Path, program: Path, sdk: Path = SDK) -> Path:

@@ -18,10 +18,10 @@ QUIET = {f"npm_config_{name}": "false" for name in ("audit", "fund", "update_not
 @functools.cache
 def node_directory() -> Path:
     """Return the directory of `node` and `npm`, installing them if necessary. Raises CannotFetch."""
-    done = subprocess.run([ROOT / "scripts" / "fetch-node"], capture_output=True, text=True)
+    done = subprocess.run([ROOT / "scripts" / "fetch", "node"], capture_output=True, text=True)
     if done.returncode:
         raise CannotFetch(done.stderr.strip())
-    return Path(done.stdout.strip())
+    return Path(shutil.which("node", path=done.stdout.strip())).parent
 
 
 def node() -> str:

@@ -90,8 +90,7 @@ class Checkout:
         for name, text in {
             "resplock/__init__.py": "",
             "scripts/compile_modules.py": COMPILER,
-            "scripts/fetch-gcc": "#!/bin/sh\n",
-            "scripts/fetch-python-headers": "#!/bin/sh\n",
+            "scripts/fetch": "#!/bin/sh\n",
             "foreground.py": FOREGROUND,
             "compilers": "",
             ".venv/bin/python": PYTHON,

@@ -116,7 +116,7 @@ def test_target_runs_its_whole_tier(tier: str, target: str) -> None:
 )
 def test_unit_and_fast_tests_fetch_no_tools(arguments: str, fetches: bool) -> None:
     script = make("--dry-run", "test", f"ARGS={arguments}")
-    assert bool(re.search("scripts/(fetch-|apt-install)", script)) == fetches
+    assert bool(re.search("scripts/(fetch|apt-install)", script)) == fetches
 
 
 def test_system_packages_are_not_installed_unasked(tmp_path: Path) -> None:
@@ -133,7 +133,7 @@ def test_system_packages_are_not_installed_unasked(tmp_path: Path) -> None:
 
 def test_compiler_may_have_several_words() -> None:
     environment = {"PATH": os.defpath, "CC": "env true"}
-    subprocess.run([ROOT / "scripts" / "fetch-gcc"], env=environment, check=True)
+    subprocess.run([ROOT / "scripts" / "fetch", "cc"], env=environment, check=True)
 
 
 def test_nightly_test_is_run_by_gate_and_target_named_after_its_folder() -> None:
