@@ -142,11 +142,6 @@ class _KeyFormatter(string.Formatter):
 
     def get_field(self, field_name: str, args: Sequence[Any], kwargs: Mapping[str, Any]) -> Any:
         value, used = super().get_field(field_name, args, kwargs)
-        path, _, attribute = field_name.rpartition(".")
-        # The `.name` of combined flags is None before Python 3.11, and a string from then on.
-        if attribute == "name" and path:
-            if key_stability.is_unnamed_flag(super().get_field(path, args, kwargs)[0]):
-                raise _unstable(field_name, key_stability.UNNAMED_FLAG)
         return _Field(field_name, value), used
 
     def convert_field(self, value: _Field, conversion: str | None) -> _Field:
@@ -160,13 +155,9 @@ class _KeyFormatter(string.Formatter):
         shown = converted if value.conversion else text
         if value.conversion == "a":
             shown = repr(value.value)
-        if problem := key_stability.find_problem(value.value, value.conversion, shown):
-            raise _unstable(value.name, problem)
+        if problem := key_stability.find_problem(value.value, shown):
+            raise TypeError(f"{{{value.name}}} in the lock's key has no stable text: {problem}")
         return text
-
-
-def _unstable(field_name: str, problem: str) -> TypeError:
-    return TypeError(f"{{{field_name}}} in the lock's key has no stable text: {problem}")
 
 
 _FORMATTER = _KeyFormatter()

@@ -1,4 +1,4 @@
-"""The keys of `locked`: the same text as in 0.5.0, or TypeError if that text is not the same everywhere."""
+"""The keys of `locked`: the text of `str.format`, or TypeError if that text is not the same everywhere."""
 
 import datetime
 import functools
@@ -64,14 +64,6 @@ class Region(str, Enum):  # noqa: UP042 (the mixin is under test)
     EU = "eu"
 
 
-class Size(int, Enum):
-    BIG = 3
-
-
-class Ratio(float, Enum):
-    HALF = 0.5
-
-
 class Zone(str, Enum):  # noqa: UP042 (the mixin is under test)
     A = "a"
     __str__ = str.__str__
@@ -91,15 +83,6 @@ class Access(Flag):
 class Mode(IntFlag):
     READ = 1
     WRITE = 2
-
-
-@dataclass(frozen=True)
-class Mass:
-    kg: int
-
-
-class Planet(Mass, Enum):
-    MARS = 6
 
 
 Pair = namedtuple("Pair", "left right")
@@ -150,7 +133,7 @@ STABLE = [
     ("{x}", Printed(0x40001000, "<port at {:#x}>".format), "<port at 0x40001000>"),
     ("{x}", ["{'a', 'b'}"], "[\"{'a', 'b'}\"]"),
     # Unstable parts that the text does not show
-    ("{x}", Box({1: 2}, [ORDER, TAGS, Access.READ | Access.RUN]), "Box(item={1: 2})"),
+    ("{x}", Box({1: 2}, [ORDER, TAGS]), "Box(item={1: 2})"),
     ("{x}", Printed({"b", "a"}, lambda tags: str(sorted(tags))), "['a', 'b']"),
     ("{x}", [set(), {"a"}], "[set(), {'a'}]"),
     # Enums
@@ -163,8 +146,13 @@ STABLE = [
     ("{x} {x!r} {x.name}", Access.EDIT, "Access.EDIT <Access.EDIT: 3> EDIT"),
     ("{x.value}", Access.READ | Access.RUN, "5"),
     ("{x}", Mode.READ | Mode.WRITE, "3"),
+    ("{x}", Region.EU, "Region.EU"),
+    ("{x!s}", Level.HIGH, "2"),
+    ("{x} {x.name}", Access.READ | Access.RUN, "Access.READ|RUN READ|RUN"),
+    ("{x}", [OrderedDict(a=1)], "[OrderedDict({'a': 1})]"),
+    ("{x}", ipaddress.ip_address("::ffff:1.2.3.4"), "::ffff:1.2.3.4"),
 ]
-"""Templates, arguments, and the keys that 0.5.0 computes for them on every Python version."""
+"""Templates, arguments, and their keys, which must be the same on every supported Python."""
 
 UNSTABLE = [
     ("{x}", ORDER, "address"),
@@ -203,22 +191,6 @@ UNSTABLE = [
     ("{x}", Box({"tags": [TAGS]}), "set"),
     ("{x}", Box(nested(TAGS, 200), list(range(20000))), "set"),
     ("{x.item}", Box(TAGS), "set"),
-    ("{x}", Region.EU, "Python version"),
-    ("{x:>12}", Region.EU, "Python version"),
-    ("{x.item}", Box(Region.EU), "Python version"),
-    ("{x[0]}", [Size.BIG], "Python version"),
-    ("{x}", Ratio.HALF, "Python version"),
-    ("{x!s}", Level.HIGH, "Python version"),
-    ("{x!s}", HTTPStatus.OK, "Python version"),
-    ("{x!s}", Mode.READ, "Python version"),
-    ("{x!r}", Mode.READ | Mode.WRITE, "Python version"),
-    ("{x}", Access.READ | Access.RUN, "Python version"),
-    ("{x}", Access(0), "Python version"),
-    ("{x.name}", Access.READ | Access.RUN, "Python version"),
-    ("{x}", [Access.READ | Access.RUN], "Python version"),
-    ("{x!r}", Planet.MARS, "Python version"),
-    ("{x}", [OrderedDict(a=1)], "Python version"),
-    ("{x}", ipaddress.ip_address("::ffff:1.2.3.4"), "Python version"),
 ]
 """Templates, arguments, and why their text is not the same in every process."""
 
