@@ -27,7 +27,7 @@ import time
 from collections import Counter
 from collections.abc import Callable, Sequence
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, override
 
 from bench.clients.client import Client, checked, encode
 from bench.clients.load import GRANTED, Load, Workload, longest_gap
@@ -52,6 +52,7 @@ class Limit(NamedTuple):
     percent: float
     at_most_ms: float
 
+    @override
     def __str__(self) -> str:
         name = "max" if self.percent == 100 else f"p{self.percent:g}"
         return f"{name} at most {self.at_most_ms:,.0f} ms"

@@ -11,6 +11,7 @@ import statistics
 import sys
 import time
 from pathlib import Path
+from typing import override
 
 from bench.clients.client import Client
 from bench.systems.cluster import CONVERGENCE_DEADLINE_S, Cluster, Node
@@ -35,9 +36,11 @@ class NamespacedNode(Node):
         self._number = int(node_id.removeprefix("n"))
         self.host = links.address(self._number)
 
+    @override
     def command(self) -> list[str]:
         return [*self._links.inside(self._number), *super().command()]
 
+    @override
     def connect(self, timeout_s: float = 60) -> socket.socket:
         with self._links.entered(self._number):
             return super().connect(timeout_s)

@@ -16,7 +16,7 @@ from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from pathlib import Path
-from typing import NamedTuple
+from typing import NamedTuple, override
 
 from bench.systems.cluster import Cluster, Member
 from bench.systems.etcd import EtcdCluster
@@ -59,6 +59,7 @@ class Scenario(NamedTuple):
     """Whether syncs hang once for `seconds`, instead of each one taking that long."""
     kills_leader: bool = False
 
+    @override
     def __str__(self) -> str:
         delay = f"{self.seconds:g} s stall" if self.is_stall else f"{self.seconds * 1000:g} ms"
         return f"{self.place}, {delay}{', leader killed' if self.kills_leader else ''}"
@@ -90,6 +91,7 @@ class Result(NamedTuple):
     final_pause_s: float
     """The time without a grant at the end of the scenario."""
 
+    @override
     def __str__(self) -> str:
         latency = "no grants" if self.latency_s is None else f"{self.latency_s * 1000:,.0f} ms"
         slow_s = self.slow_node_latency_s

@@ -5,7 +5,7 @@ import json
 import subprocess
 import time
 from pathlib import Path
-from typing import NamedTuple
+from typing import NamedTuple, override
 
 from bench.endurance.timeline import Sample, Timeline
 from bench.go_client import SOURCE
@@ -22,6 +22,7 @@ CHART_FLAGS = ("--disk-size", "972mb", "--initial-token", "clock")
 class ChartNode(Node):
     """A node with the chart's memory limit, from which it derives `maxmemory` as it would in a pod."""
 
+    @override
     def command(self) -> list[str]:
         return ["prlimit", f"--data={CHART_MEMORY_MIB * 2**20}", *super().command()]
 

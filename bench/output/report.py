@@ -5,7 +5,7 @@ This module does no I/O other than printing.
 
 import statistics
 from math import comb
-from typing import NamedTuple
+from typing import NamedTuple, override
 
 NOISE = 0.9
 """A single load point passes at this fraction of its bound. The geometric mean must reach the full bound."""
@@ -24,6 +24,7 @@ class Point(NamedTuple):
         """The point with as many cycles in flight, each on a connection of its own."""
         return Point(self.connections * self.pipeline)
 
+    @override
     def __str__(self) -> str:
         return f"{self.connections}" + (f"x{self.pipeline}" if self.pipeline > 1 else "")
 

@@ -5,7 +5,7 @@ import time
 from collections.abc import Callable
 from functools import partial
 from pathlib import Path
-from typing import Any, NamedTuple, Self
+from typing import Any, NamedTuple, Self, override
 
 from bench.clients.client import Client
 from bench.systems.security import Security
@@ -48,9 +48,11 @@ class Node(Resplock, Member):
         self.port = free_port()
         self.peer_port = free_port()
 
+    @override
     def command(self) -> list[str]:
         return [*super().command(), "--node-id", self.id]
 
+    @override
     def status(self) -> Status | None:
         try:
             with Client(self.connect(STATUS_TIMEOUT_S)) as client:

@@ -12,7 +12,7 @@ import time
 from collections import Counter
 from collections.abc import Callable, Sequence
 from pathlib import Path
-from typing import Any, Self
+from typing import Any, Self, override
 
 from bench.clients.load import GRANTED, Grant
 from bench.output.report import Point
@@ -49,6 +49,7 @@ class EtcdNode(Member):
         self._token = ""
         self._program = program
 
+    @override
     def command(self) -> list[str]:
         client_url, peer_url = self._url(self.port), self._url(self.peer_port)
         members = ",".join(f"{each.id}={self._url(each.peer_port)}" for each in self.members)
@@ -73,10 +74,12 @@ class EtcdNode(Member):
     def _url(self, port: int) -> str:
         return f"{'https' if self.security else 'http'}://{self.host}:{port}"
 
+    @override
     def version(self) -> str:
         # The output starts with "etcd Version: 3.6.0".
         return "etcd " + output_of([str(self._program), "--version"]).split()[2]
 
+    @override
     def stop(self, signum: signal.Signals) -> None:
         """Always kill the process: after SIGTERM, a leader without a quorum takes seconds to exit."""
         super().stop(signal.SIGKILL)
@@ -100,6 +103,7 @@ class EtcdNode(Member):
             raise BenchError(f"{self.name} rejected {path}: {reply}")
         return reply
 
+    @override
     def status(self) -> Status | None:
         try:
             if self.requires_login and not self._token:
@@ -120,6 +124,7 @@ class EtcdNode(Member):
             last_applied=int(reply.get("raftAppliedIndex", 0)),
         )
 
+    @override
     def _is_ready(self) -> bool:
         return self.status() is not None
 
@@ -132,6 +137,7 @@ class EtcdCluster(RaftCluster[EtcdNode]):
         for node in self.nodes:
             node.members = self.nodes
 
+    @override
     def _bootstrap(self) -> None:
         """Create the users, and require a login, if the cluster is secured."""
         if not self.nodes[0].security:

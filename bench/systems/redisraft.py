@@ -2,6 +2,7 @@
 
 import time
 from pathlib import Path
+from typing import override
 
 from bench.clients.client import Client
 from bench.systems.cluster import (
@@ -31,6 +32,7 @@ class RedisRaftNode(Member):
         self.port = free_port()
         self._server, self._module = server, module
 
+    @override
     def command(self) -> list[str]:
         command = [
             *(str(self._server), "--port", str(self.port), "--bind", self.host),
@@ -43,6 +45,7 @@ class RedisRaftNode(Member):
             command += self.security.redis_flags(self.port)
         return command
 
+    @override
     def version(self) -> str:
         redis = output_of([str(self._server), "--version"]).split()[2].removeprefix("v=")
         return f"RedisRaft on Redis {redis}"
@@ -56,6 +59,7 @@ class RedisRaftNode(Member):
             return {}
         return dict(line.removeprefix("raft_").split(":", 1) for line in lines if ":" in line)
 
+    @override
     def status(self) -> Status | None:
         info = self.info()
         if info.get("state") != "up":
@@ -69,6 +73,7 @@ class RedisRaftNode(Member):
             last_applied=int(info["last_applied_index"]),
         )
 
+    @override
     def _is_ready(self) -> bool:
         return bool(self.info())  # PING is rejected until the cluster has formed
 
@@ -80,6 +85,7 @@ class RedisRaftCluster(RaftCluster[RedisRaftNode]):
         members = [RedisRaftNode(parent, number + 1, server, module) for number in range(nodes)]
         super().__init__("RedisRaft", members)
 
+    @override
     def _bootstrap(self) -> None:
         first = self.nodes[0]
         for voters, node in enumerate(self.nodes, 1):

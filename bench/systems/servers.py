@@ -18,7 +18,7 @@ import time
 from collections import deque
 from collections.abc import Callable, Sequence
 from pathlib import Path
-from typing import NamedTuple, Self
+from typing import NamedTuple, Self, override
 
 from bench.systems.process import Process
 from bench.systems.security import PASSWORD, Security
@@ -211,6 +211,7 @@ class Redis(Server):
     name = "Redis, appendfsync always"
     mode = "redis"
 
+    @override
     def command(self) -> list[str]:
         return [
             self._program(),
@@ -220,6 +221,7 @@ class Redis(Server):
             *(self.security.redis_flags(self.port) if self.security else ()),
         ]
 
+    @override
     def version(self) -> str:
         # The output looks like "Redis server v=7.0.15 sha=00000000:0 malloc=...".
         return "redis-server " + output_of([self._program(), "--version"]).split()[2][2:]
@@ -264,6 +266,7 @@ class Resplock(Server):
         self.options = list(options)
         """Additional flags for `resplock serve`."""
 
+    @override
     def command(self) -> list[str]:
         return [
             *(sys.executable, "-m", self.build.module),
@@ -272,6 +275,7 @@ class Resplock(Server):
             *(self.security.resplock_flags(self.port) if self.security else ()),
         ]
 
+    @override
     def version(self) -> str:
         return self.build.version()
 

@@ -4,7 +4,7 @@ import io
 import sys
 from collections.abc import Iterator
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, override
 
 import click
 import msgspec
@@ -112,9 +112,11 @@ class _IteratorReader(io.RawIOBase):
         self._parts = parts
         self._part = memoryview(b"")
 
+    @override
     def readable(self) -> bool:
         return True
 
+    @override
     def readinto(self, buffer: Any) -> int:
         part = self._part or memoryview(next(self._parts, b""))
         count = min(len(part), len(buffer))

@@ -1,7 +1,7 @@
 """resplock serve: run one node in this process."""
 
 import sys
-from typing import Any
+from typing import Any, override
 
 import click
 
@@ -19,11 +19,13 @@ _ARGUMENTS_KEY = f"{__name__}.arguments"
 class Serve(options.SettingsCommand):
     """The `serve` command, which can reload its settings on SIGHUP."""
 
+    @override
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
         """Parse the arguments, and remember them for `reload_settings`."""
         ctx.meta[_ARGUMENTS_KEY] = [*args]
         return super().parse_args(ctx, args)
 
+    @override
     def make_context(
         self,
         info_name: str | None,

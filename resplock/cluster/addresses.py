@@ -7,6 +7,7 @@ addresses go in brackets: `[::1]:7379`.
 import ipaddress
 import re
 from collections import Counter
+from typing import override
 
 import msgspec
 
@@ -44,6 +45,7 @@ class Address(msgspec.Struct, frozen=True):
         """The address for other nodes, `host:port`, as in Member.peer_address."""
         return join_host(self.host, self.peer_port)
 
+    @override
     def __str__(self) -> str:
         return f"{self.client_address}@{self.peer_port}"
 
@@ -54,6 +56,7 @@ class ClusterNode(msgspec.Struct, frozen=True):
     id: str
     address: Address
 
+    @override
     def __str__(self) -> str:
         return f"{self.id}={self.address}"
 

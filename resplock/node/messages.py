@@ -9,7 +9,7 @@ the old behavior.
 """
 
 from collections.abc import Sequence
-from typing import Annotated, TypeAlias
+from typing import Annotated, TypeAlias, override
 
 import msgspec
 from msgspec import Meta
@@ -235,6 +235,7 @@ class ApplyFailure(msgspec.Struct, frozen=True, gc=False, array_like=True):
     skipped_count: Natural = 0
     """The number of the entry's commands that were already skipped."""
 
+    @override
     def __str__(self) -> str:
         what = f"the command at log index {self.skipped[0]}" if self.skipped else "expirations"
         return f"it cannot apply {what}: {self.cause}"

@@ -8,6 +8,8 @@ An argument without a token (a leading keyword) is positional. An optional argum
 argv.
 """
 
+from typing import override
+
 import msgspec
 
 from resplock import limits
@@ -84,6 +86,7 @@ class Text(Argument, frozen=True, kw_only=True):
     unprintable_error: str = ""
 
     @property
+    @override
     def allowed_values(self) -> str:
         return f"{self.minimum} to {self.maximum} bytes"
 
@@ -137,6 +140,7 @@ class Integer(Argument, frozen=True, kw_only=True):
     errors: IntegerErrors = IntegerErrors()
 
     @property
+    @override
     def allowed_values(self) -> str:
         text = f"an integer from {self.minimum} to {self.maximum}"
         if self.unit:
@@ -152,6 +156,7 @@ class Decimal(Argument, frozen=True, kw_only=True):
     """A decimal number. Only for commands that have a hand-written `Grammar`; binders cannot parse it."""
 
     @property
+    @override
     def allowed_values(self) -> str:
         return "a decimal number"
 
@@ -160,6 +165,7 @@ class PureToken(Argument, frozen=True, kw_only=True):
     """A keyword without a value, such as WAITERS. It binds to True if present, under the keyword's name."""
 
     @property
+    @override
     def allowed_values(self) -> str:
         return self.token
 
@@ -180,10 +186,12 @@ class OneOf(Argument, frozen=True, kw_only=True):
     unknown_word_error: str = ""
 
     @property
+    @override
     def parts(self) -> tuple[Argument, ...]:
         return self.arguments
 
     @property
+    @override
     def allowed_values(self) -> str:
         return join_alternatives(*(part.label for part in self.arguments))
 
@@ -202,10 +210,12 @@ class Block(Argument, frozen=True, kw_only=True):
     arguments: tuple[Argument, ...] = ()
 
     @property
+    @override
     def parts(self) -> tuple[Argument, ...]:
         return self.arguments
 
     @property
+    @override
     def allowed_values(self) -> str:
         inner = " ".join(format_syntax(part) for part in self.arguments)
         if self.counted is None:

@@ -6,7 +6,7 @@ exact messages.
 """
 
 from collections.abc import Callable
-from typing import TypeAlias
+from typing import TypeAlias, override
 
 from resplock import limits
 from resplock.errors import CommandError
@@ -159,6 +159,7 @@ class RedisBindErrors(BindErrors):
         super().__init__(command)
         self._syntax_error = _word_error(syntax_error)
 
+    @override
     def bad_integer(self, argument: Integer, raw: bytes, number: int | None) -> CommandError:
         wording = argument.errors
         if number is None or not -limits.INTEGER_MAX - 1 <= number <= limits.INTEGER_MAX:
@@ -168,6 +169,7 @@ class RedisBindErrors(BindErrors):
             text = wording.too_small
         return CommandError(text, wording.out_of_range_code)
 
+    @override
     def bad_choice(self, argument: OneOf) -> ErrorFactory:
         return (
             _word_error(argument.unknown_word_error)
@@ -175,12 +177,15 @@ class RedisBindErrors(BindErrors):
             else self._syntax_error
         )
 
+    @override
     def missing_value(self, argument: Argument, label: str = "") -> ErrorFactory:
         return self._syntax_error
 
+    @override
     def unknown_option(self, labels: list[str]) -> ErrorFactory:
         return self._syntax_error
 
+    @override
     def duplicate_option(self, label: str, labels: list[str]) -> ErrorFactory:
         return self._syntax_error
 

@@ -10,7 +10,7 @@
 Pure. Error messages are part of a script's result, so they must never change between releases.
 """
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, override
 
 if TYPE_CHECKING:
     from resplock.script.values import Value
@@ -44,6 +44,7 @@ class BadShebang(CompileError):
         self._message = text
 
     @property
+    @override
     def reply(self) -> str:
         """The text without the "Error compiling script" prefix, as in Redis."""
         return self._message

@@ -15,7 +15,7 @@ import asyncio
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from time import monotonic_ns
-from typing import Final, Protocol, final
+from typing import Final, Protocol, final, override
 
 import structlog
 
@@ -315,26 +315,31 @@ class Engine(TurnIO):
 
     # --- TurnIO ----------------------------------------------------------------------------------
 
+    @override
     def send(self, messages: tuple[Message, ...]) -> None:
         if messages:
             for message in messages:
                 self.peers.send(message)
             self.peers.flush()
 
+    @override
     def send_node_messages(self, messages: list[tuple[NodeId, NodeMessage]]) -> None:
         for peer_id, message in messages:
             # A batch of pops can return any amount of data. The follower also finds it in its own log.
             self.peers.send_node(peer_id, message, may_drop=type(message) is Results)
         self.peers.flush()
 
+    @override
     def send_snapshot(self, peer_id: NodeId) -> None:
         for member in self._configuration.voters + self._configuration.learners:
             if member.id == peer_id:
                 self.transfers.send(member, self.node.snapshots.start_send(peer_id))
 
+    @override
     def write(self, hard_state: HardState | None, entries: tuple[Entry, ...]) -> None:
         self.log.save(hard_state, entries, sync=False)
 
+    @override
     def sync(self) -> bool:
         # A message that waits for a sync, such as a pre-vote, often finds nothing to write.
         if self.log.is_synced:
@@ -372,23 +377,29 @@ class Engine(TurnIO):
         if duration_ns >= limits.LONG_SYNC_MS * 1_000_000:
             self.long_syncs.record(duration_ns // 1_000_000)
 
+    @override
     def is_log_durable(self) -> bool:
         return self.log.missing is None
 
+    @override
     def install_snapshot(self, meta: SnapshotMeta) -> None:
         self.log.install(meta)
 
+    @override
     def persist_resync(self, meta: SnapshotMeta) -> None:
         self.recovery.finish_resync(meta)
         self._listener.on_resync()
         self._listener.on_events_lost()
 
+    @override
     def persist_level(self, level: int) -> None:
         self._allow_level(level)
 
+    @override
     def persist_health(self) -> None:
         self.recovery.persist_unapplied()
 
+    @override
     def apply(self, ready: Ready) -> None:
         if ready.committed:
             # An entry with too much work for one turn is applied over several, with its own budget.
@@ -406,6 +417,7 @@ class Engine(TurnIO):
         if ready.installed is not None:
             self._listener.on_events_lost()
 
+    @override
     def enforce_acl(self) -> None:
         # A leader can apply entries that only its followers have synced. After a power loss, it must still
         # find these users in its log.
@@ -413,6 +425,7 @@ class Engine(TurnIO):
             self.log.sync()
         self._listener.on_users_changed()
 
+    @override
     def deliver(self, replies: Replies) -> None:
         """Deliver the results, and record the turn's latency. A failure closes only that client."""
         node = self.node
@@ -442,6 +455,7 @@ class Engine(TurnIO):
             except Exception:
                 logger.exception("failed to record a slow turn")
 
+    @override
     def publish(self, events: list[LockEvent | PublishedMessage]) -> None:
         """Publish events. On failure, disconnect the subscribers, so that they know they missed events."""
         try:

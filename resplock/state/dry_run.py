@@ -9,7 +9,7 @@ therefore overridden here, and its components are replaced with read-only views.
 """
 
 from collections.abc import Callable, Sequence
-from typing import Any, Final, cast
+from typing import Any, Final, cast, override
 
 from resplock import limits
 from resplock.operations import (
@@ -108,9 +108,11 @@ class ScratchLocks(SlotMap[Lock]):
         self._copies: list[tuple[Slot, LockName, Lock | None]] = []
         """Each scratch slot, with the name and the original record that it was created for."""
 
+    @override
     def get(self, name: LockName) -> Lock | None:
         return self._inner.get(name)
 
+    @override
     def writable(self, name: LockName) -> Slot:
         lock = self._inner.get(name)
         slot = {} if lock is None else {name: lock}
@@ -135,15 +137,19 @@ class ReadOnlyCollections(Collections):
     def __init__(self, collections: Collections) -> None:
         self._inner = collections
 
+    @override
     def get(self, name: LockName) -> Collection | None:
         return self._inner.get(name)
 
+    @override
     def writable(self, name: LockName) -> Collection:
         raise WouldChange
 
+    @override
     def add(self, name: LockName, collection: Collection) -> None:
         raise WouldChange
 
+    @override
     def remove(self, name: LockName) -> Collection:
         raise WouldChange
 
@@ -154,11 +160,13 @@ class ReadOnlyHoldTimes(MeanHoldTimes):
     def __init__(self, hold_times: MeanHoldTimes) -> None:
         self._inner = hold_times
 
+    @override
     def advice(
         self, name: LockName, lock: Lock, ahead: int, timestamp_ms: int, left_ms: int = 0
     ) -> BackoffAdvice:
         return self._inner.advice(name, lock, ahead, timestamp_ms, left_ms)
 
+    @override
     def observe(self, name: LockName, held_ms: int) -> None:
         raise WouldChange
 
@@ -169,9 +177,11 @@ class ReadOnlyOwners(MultiMap[bytes, LockName]):
     def __init__(self, owners: MultiMap[bytes, LockName]) -> None:
         self._inner = owners
 
+    @override
     def has(self, key: bytes, member: LockName) -> bool:
         return self._inner.has(key, member)
 
+    @override
     def count(self, key: bytes) -> int:
         return self._inner.count(key)
 
@@ -182,6 +192,7 @@ class ReadOnlyClients(ClientMultiMap[Any]):
     def __init__(self, clients: ClientMultiMap[Any]) -> None:
         self._inner = clients
 
+    @override
     def count(self, key: ClientId) -> int:
         return self._inner.count(key)
 
@@ -192,12 +203,15 @@ class ReadOnlyScripts(ScriptCache):
     def __init__(self, scripts: ScriptCache) -> None:
         self._inner = scripts
 
+    @override
     def get(self, sha: bytes) -> Program | None:
         return self._inner.peek(sha)
 
+    @override
     def charge(self, sha: bytes, sender: bytes) -> None:
         """Do nothing: like the LRU order, the accounts change only through the log."""
 
+    @override
     def add(
         self, sha: bytes, source: bytes, dialect: Dialect, is_single_use: bool = False
     ) -> Program:
@@ -211,18 +225,23 @@ class ReadOnlyQueues(WaitQueues):
         self._inner = queues
         self.by_client = ReadOnlyClients(queues.by_client)
 
+    @override
     def count_ahead(self, name: LockName, priority: int) -> int:
         return self._inner.count_ahead(name, priority)
 
+    @override
     def count(self, name: LockName) -> int:
         return self._inner.count(name)
 
+    @override
     def front(self, name: LockName) -> QueueEntry | None:
         return self._inner.front(name)
 
+    @override
     def find_waiter(self, names: tuple[LockName, ...], owner: bytes) -> QueueEntry | None:
         return self._inner.find_waiter(names, owner)
 
+    @override
     def position(self, name: LockName, waiter: QueueEntry) -> int:
         return self._inner.position(name, waiter)
 
@@ -256,6 +275,7 @@ class DryRun(LockTable):
             Eval: self.eval_script,
         }
 
+    @override
     def break_cycles(self) -> None:
         """Make this object unusable, so that dropping it also drops its references to the state."""
         self._handlers.clear()
@@ -312,28 +332,35 @@ class DryRun(LockTable):
         except WouldChange:
             return None
 
+    @override
     def savepoint(self) -> Savepoint | None:
         """Return None, because a dry run has nothing to roll back."""
         return None
 
+    @override
     def count_keys(self, db: int) -> int:
         """Defer to `apply`, which removes expired keys before it counts."""
         raise WouldChange
 
     # --- mutating methods of Store ----------------------------------------------------------------
 
+    @override
     def next_version(self, index: int) -> int:
         raise WouldChange
 
+    @override
     def put(self, name: LockName, before: Lock | None, after: Lock) -> None:
         raise WouldChange
 
+    @override
     def put_hold(self, name: LockName, lock: Lock, old: Hold, new: Hold) -> None:
         raise WouldChange
 
+    @override
     def add_hold(self, name: LockName, before: Lock | None, after: Lock, hold: Hold) -> None:
         raise WouldChange
 
+    @override
     def remove_holds(
         self,
         name: LockName,
@@ -345,29 +372,38 @@ class DryRun(LockTable):
     ) -> Lock:
         raise WouldChange
 
+    @override
     def add_plain(self, slot: Slot, name: LockName, lock: Lock) -> None:
         raise WouldChange
 
+    @override
     def remove_plain(self, slot: Slot, name: LockName, lock: Lock, end: str) -> None:
         raise WouldChange
 
+    @override
     def add_waiter(self, waiter: QueueEntry) -> None:
         raise WouldChange
 
+    @override
     def remove_waiter(self, waiter: QueueEntry, end: str | None) -> None:
         raise WouldChange
 
+    @override
     def replace_waiter(self, old: QueueEntry, new: QueueEntry) -> None:
         raise WouldChange
 
+    @override
     def roll_back_lock(self, name: LockName, before: Lock | None) -> None:
         raise WouldChange
 
+    @override
     def touch_watched(self, name: LockName) -> None:
         raise WouldChange
 
+    @override
     def notify(self, kind: str, name: LockName) -> None:
         raise WouldChange
 
+    @override
     def publish(self, message: PublishedMessage) -> None:
         raise WouldChange

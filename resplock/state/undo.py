@@ -12,7 +12,7 @@ elements. The only exception is that newly cached scripts stay cached.
 """
 
 from collections.abc import Callable, Iterable
-from typing import TYPE_CHECKING, TypeAlias
+from typing import TYPE_CHECKING, TypeAlias, override
 
 from resplock.operations import Answer
 from resplock.state.components.backoff import MeanHoldTimes
@@ -38,6 +38,7 @@ class UndoLoggedLocks(SlotMap[Lock]):
         self._views = []
         self.before: list[tuple[LockName, Lock | None]] = []
 
+    @override
     def writable(self, name: LockName) -> dict[LockName, Lock]:
         slot = self.inner.writable(name)
         self.before.append((name, slot.get(name)))
@@ -53,6 +54,7 @@ class BufferedHoldTimes(MeanHoldTimes):
         self.by_lock = hold_times.by_lock
         self.observed: list[tuple[LockName, int]] = []
 
+    @override
     def observe(self, name: LockName, held_ms: int) -> None:
         self.observed.append((name, held_ms))
 
@@ -73,6 +75,7 @@ class BufferedReplyCache(ReplyCache):
         self.overwritten: list[CachedReply] = []
         """The replies that `update` has replaced, in order."""
 
+    @override
     def get(self, owner: bytes, request: bytes, names: tuple[LockName, ...]) -> CachedReply | None:
         oldest: CachedReply | None = None
         for name in self.inner.scope(names):
@@ -84,6 +87,7 @@ class BufferedReplyCache(ReplyCache):
                 oldest = cached
         return self.inner.get(owner, request, names) or oldest
 
+    @override
     def add(
         self,
         owner: bytes,
@@ -113,9 +117,11 @@ class BufferedReplyCache(ReplyCache):
             connection,
         )
 
+    @override
     def next_sequence(self, index: int) -> int:
         return self.inner.next_sequence(index) + len(self.buffered)
 
+    @override
     def update(self, cached: CachedReply) -> None:
         before = self.get(cached.owner, cached.request, cached.names)
         assert before is not None, "REQUEST ID has no cached reply"
@@ -130,15 +136,18 @@ class BufferedReplyCache(ReplyCache):
         else:
             self.inner.update(cached)
 
+    @override
     def has_owner(self, owner: bytes) -> bool:
         return self.inner.has_owner(owner) or any(
             cached.owner == owner for cached in self.buffered.values()
         )
 
+    @override
     def of_owner(self, owner: bytes) -> list[CachedReply]:
         buffered = [cached for cached in self.buffered.values() if cached.owner == owner]
         return self.inner.of_owner(owner) + buffered
 
+    @override
     def growth_bytes(self, replies: Iterable[CachedReply]) -> int:
         return self.inner.growth_bytes(replies)
 

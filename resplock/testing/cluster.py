@@ -7,7 +7,7 @@ import sys
 import time
 from collections.abc import Callable, Mapping
 from contextlib import ExitStack
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, override
 from urllib.parse import quote
 
 from resplock.testing.launcher import ClusterError, Launcher
@@ -182,6 +182,7 @@ class Node:
         self._is_running = False
         self._is_paused = False
 
+    @override
     def __repr__(self) -> str:
         return f"<Node {self.id} at {self.host}:{self.port}>"
 

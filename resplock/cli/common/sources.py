@@ -6,7 +6,7 @@ treated as settings.
 
 import os
 import re
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, override
 
 import click
 from click.core import ParameterSource
@@ -31,6 +31,7 @@ https://docs.docker.com/engine/network/links/#environment-variables
 class SourceNamingGroup(click.Group):
     """A command group whose usage errors name the source of the invalid value."""
 
+    @override
     def invoke(self, ctx: click.Context) -> Any:
         try:
             return super().invoke(ctx)

@@ -3,7 +3,7 @@
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
-from typing import Any
+from typing import Any, override
 
 _STRICT_ERRORS = re.compile(
     r"key usage extension|missing \w+ key identifier|not marked critical", re.IGNORECASE
@@ -25,6 +25,7 @@ class Target:
     arguments: Mapping[str, Any] = field(default_factory=dict, repr=False)
     """Other redis-py connection arguments, such as `password`. With `path`, the target is a Unix socket."""
 
+    @override
     def __str__(self) -> str:
         return f"[{self.host}]:{self.port}" if ":" in self.host else f"{self.host}:{self.port}"
 

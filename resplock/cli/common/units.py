@@ -6,7 +6,7 @@ A number without a unit is in the option's own unit, such as milliseconds for --
 import math
 import re
 from fractions import Fraction
-from typing import Any
+from typing import Any, override
 
 import click
 
@@ -70,6 +70,7 @@ class Seconds(click.FloatRange):
 
     name = "duration"
 
+    @override
     def convert(
         self, value: Any, parameter: click.Parameter | None, context: click.Context | None
     ) -> float:
@@ -89,6 +90,7 @@ class Duration(click.IntRange):
         super().__init__(min, max)
         self._unit = unit
 
+    @override
     def convert(
         self, value: Any, parameter: click.Parameter | None, context: click.Context | None
     ) -> int:
@@ -105,6 +107,7 @@ class Size(click.IntRange):
 
     name = "size"
 
+    @override
     def convert(
         self, value: Any, parameter: click.Parameter | None, context: click.Context | None
     ) -> int:

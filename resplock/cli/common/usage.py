@@ -2,7 +2,7 @@
 
 from collections.abc import Collection
 from difflib import get_close_matches
-from typing import Any
+from typing import Any, override
 
 import click
 
@@ -66,6 +66,7 @@ class SectionedCommand(click.Command):
     is_server = False
     """Whether the command takes the place of redis-server, whose settings a user may try."""
 
+    @override
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
         """Parse the arguments. For an option of Redis, suggest its equivalent instead of a similar name."""
         try:
@@ -82,6 +83,7 @@ class SectionedCommand(click.Command):
             message = f"No such option {error.option_name!r}. Did you mean '--{name}'?"
             raise click.UsageError(message, ctx) from error
 
+    @override
     def format_options(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
         rows: dict[str, list[tuple[str, str]]] = {section: [] for section in self.sections}
         for option in self.get_params(ctx):

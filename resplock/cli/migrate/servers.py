@@ -7,7 +7,7 @@ import time
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from functools import cached_property
-from typing import Any, TypeAlias
+from typing import Any, TypeAlias, override
 
 import redis
 
@@ -51,6 +51,7 @@ class Server:
         arguments: dict[str, Any] = address.pool_arguments(redis) | _FIXED_ARGUMENTS
         self._connection: Any = redis.ConnectionPool(**arguments).make_connection()
 
+    @override
     def __str__(self) -> str:
         return f"the {self.side} ({self.address})"
 

@@ -10,7 +10,7 @@ A route is one way in which the decorators below `locked` may pass the arguments
 import re
 import string
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, override
 
 from resplock.client.decorator import key_stability, wrappers
 from resplock.client.decorator.wrappers import UNKNOWN
@@ -132,6 +132,7 @@ class _Field(NamedTuple):
 class _KeyFormatter(string.Formatter):
     """Formats like `str.format`, but rejects a field whose text would differ between processes."""
 
+    @override
     def get_value(self, key: int | str, args: Sequence[Any], kwargs: Mapping[str, Any]) -> Any:
         if key not in kwargs:
             raise ValueError(
@@ -140,14 +141,17 @@ class _KeyFormatter(string.Formatter):
             )
         return super().get_value(key, args, kwargs)
 
+    @override
     def get_field(self, field_name: str, args: Sequence[Any], kwargs: Mapping[str, Any]) -> Any:
         value, used = super().get_field(field_name, args, kwargs)
         return _Field(field_name, value), used
 
+    @override
     def convert_field(self, value: _Field, conversion: str | None) -> _Field:
         """Postpone the conversion to `format_field`, which needs the original value."""
         return value._replace(conversion=conversion)
 
+    @override
     def format_field(self, value: _Field, format_spec: str) -> str:
         converted = super().convert_field(value.value, value.conversion)
         text = format(converted, format_spec)

@@ -16,6 +16,7 @@ import math
 import threading
 from collections.abc import Callable
 from enum import Enum, auto
+from typing import override
 
 from resplock.client.process import process_key
 from resplock.client.protocol.effects import Mutex
@@ -286,5 +287,6 @@ class LostBase:
         left_s = max(hold.time_left_s, 0.0) + MARGIN_S
         return left_s if timeout_s is None else min(left_s, timeout_s)
 
+    @override
     def __repr__(self) -> str:
         return f"<{type(self).__name__}: {self.reason or 'not lost'}>"

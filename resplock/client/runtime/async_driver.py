@@ -8,7 +8,7 @@ import weakref
 from collections.abc import AsyncIterator, Callable, Coroutine
 from contextlib import suppress
 from functools import partial
-from typing import Any
+from typing import Any, override
 
 from redis.exceptions import ResponseError
 
@@ -222,6 +222,7 @@ class AsyncTransport(asyncio.BufferedProtocol):
 
     # --- asyncio.BufferedProtocol ----------------------------------------------------------------
 
+    @override
     def get_buffer(self, sizehint: int) -> memoryview:
         # A child that took one reply would make its parent match the later ones to the wrong commands.
         if self._driver.process != process_key():
@@ -230,6 +231,7 @@ class AsyncTransport(asyncio.BufferedProtocol):
             raise ConnectionResetError("a read was interrupted")
         return self._buffer
 
+    @override
     def buffer_updated(self, nbytes: int) -> None:
         try:
             self._pipeline.feed(bytes(self._buffer[:nbytes]), clock())
@@ -241,9 +243,11 @@ class AsyncTransport(asyncio.BufferedProtocol):
         if self._pipeline.is_busy or self._pipeline.is_retired:
             self._poll()
 
+    @override
     def eof_received(self) -> None:
         self._pipeline.mark_broken("closed by the server")
 
+    @override
     def connection_lost(self, exc: BaseException | None) -> None:
         self._pipeline.mark_broken(exc or "closed by the server")
         self.close_if_due()

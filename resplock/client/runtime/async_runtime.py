@@ -9,7 +9,7 @@ from contextlib import suppress
 from functools import partial
 from inspect import GEN_CLOSED, getgeneratorstate
 from types import SimpleNamespace
-from typing import Any
+from typing import Any, override
 
 from resplock.client.ownership import HoldRegistry
 from resplock.client.process import ForkedError, process_key
@@ -51,10 +51,12 @@ class AsyncRuntime(RuntimeBase):
 
     is_async = True
 
+    @override
     def driver(self) -> AsyncDriver:
         return current_driver()
 
     @staticmethod
+    @override
     async def close_pool(sessions: list[Session], close: Callable[[], Any]) -> Any:
         driver = current_driver()
         for session in (each for each in sessions if each.driver is driver):
@@ -69,6 +71,7 @@ class AsyncRuntime(RuntimeBase):
         finally:
             await driver.finish_closing()
 
+    @override
     def new_session(self, driver: Driver, states: list[PoolState]) -> Session:
         for state in states:
             if state.process != driver.process:
@@ -105,9 +108,11 @@ class AsyncRuntime(RuntimeBase):
         with suppress(asyncio.CancelledError):
             await self._run(steps, cancelled)
 
+    @override
     async def sleep(self, seconds: float) -> None:
         await asyncio.sleep(seconds)
 
+    @override
     async def lock_mutex(self, mutex: Any) -> None:
         await mutex.acquire()
 

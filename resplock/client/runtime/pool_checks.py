@@ -22,7 +22,7 @@ another address, which an override may have taken from the pool of another clust
 import re
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from functools import partial
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, override
 
 from redis.exceptions import ConnectionError, RedisError, ResponseError
 
@@ -130,11 +130,13 @@ class CheckedSession(Session):
         self._unreachable: dict[CheckedEndpoint, bool] = {}
         """The pools with an override that could not connect, and whether each is trying again."""
 
+    @override
     def close(self) -> None:
         super().close()
         if self.driver.process == process_key() and not self.driver.is_closed:
             self._checkouts.close()
 
+    @override
     async def send(self, command: Send, task: Signal | None = None) -> Any:
         if command.args[0] not in _CHECKED_COMMANDS or command.is_poll:
             return await super().send(command, task)
@@ -148,6 +150,7 @@ class CheckedSession(Session):
             )
         return reply
 
+    @override
     async def wait(self, wait: SharedWait) -> Any:
         limits = Send((), wait.patience_s, deadline=wait.deadline)
         is_verified = await self._check(limits)

@@ -14,7 +14,7 @@ from contextlib import suppress
 from contextvars import copy_context
 from functools import partial
 from inspect import GEN_CLOSED, getgeneratorstate
-from typing import Any
+from typing import Any, override
 
 from resplock.client import uwsgi
 from resplock.client.ownership import HoldRegistry
@@ -68,10 +68,12 @@ class SyncRuntime(RuntimeBase):
 
     is_async = False
 
+    @override
     def driver(self) -> SyncDriver:
         return current_driver()
 
     @staticmethod
+    @override
     def close_pool(sessions: list[Session], close: Callable[[], Any]) -> Any:
         for session in sessions:
             session.close()
@@ -97,6 +99,7 @@ class SyncRuntime(RuntimeBase):
         finally:
             del error  # its traceback refers to this frame
 
+    @override
     async def sleep(self, seconds: float) -> None:
         if self.task is None:
             return time.sleep(seconds)  # noqa: ASYNC251 - outside a task, coroutines block
@@ -104,6 +107,7 @@ class SyncRuntime(RuntimeBase):
         while (left_s := until - clock()) > 0:
             await self.task.wait(left_s)
 
+    @override
     async def lock_mutex(self, mutex: Any) -> None:
         if self.task is None:
             mutex.acquire()

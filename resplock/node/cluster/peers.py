@@ -7,7 +7,7 @@ messages. A reply for a broken link is dropped: the peer learns from the broken 
 
 from collections import deque
 from collections.abc import Sequence
-from typing import Final, final
+from typing import Final, final, override
 
 from resplock import levels
 from resplock.limits import FORWARD_TIMEOUT_MS
@@ -226,9 +226,11 @@ class RemoteBatch(RemoteClient):
         """The commands that the peer marked as eligible for rejection without a log entry."""
         self.senders = senders
 
+    @override
     def deliver(self, results: Sequence[Result]) -> None:
         self._link.send(Results(self._serial, pack(results), self._link.applied_index))
 
+    @override
     def reject(self) -> None:
         self._link.send(NotProposed(self._serial))
 
@@ -269,6 +271,7 @@ class RemoteReads(RemoteClient):
         """Expect `count` results for the message `serial`."""
         self._expected.append((serial, count))
 
+    @override
     def deliver(self, results: Sequence[Result]) -> None:
         self._results += results
         while self._expected and len(self._results) >= self._expected[0][1]:
@@ -279,6 +282,7 @@ class RemoteReads(RemoteClient):
             if not self._expected:
                 del self._link.lanes[self.lane]
 
+    @override
     def reject(self) -> None:
         for serial, _ in self._expected:
             self._link.send(NotProposed(serial))

@@ -3,6 +3,8 @@
 Pure.
 """
 
+from typing import override
+
 import msgspec
 
 from resplock.types import NodeId
@@ -24,6 +26,7 @@ class UpgradeStatus(msgspec.Struct, frozen=True):
     def is_blocked(self) -> bool:
         return bool(self.disconnected or self.outdated)
 
+    @override
     def __str__(self) -> str:
         reasons = []
         if self.disconnected:

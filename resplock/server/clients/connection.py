@@ -19,7 +19,7 @@ like an unknown command.
 import asyncio
 from collections.abc import Callable, Sequence
 from socket import socket
-from typing import Any, Final, TypeAlias, cast, final
+from typing import Any, Final, TypeAlias, cast, final, override
 
 import structlog
 
@@ -115,6 +115,7 @@ class Connection(asyncio.Protocol):
 
     # --- asyncio.Protocol ------------------------------------------------------------------------
 
+    @override
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         stream = cast(asyncio.Transport, transport)  # uvloop's is not a subclass
         self.endpoint.open(stream)
@@ -127,6 +128,7 @@ class Connection(asyncio.Protocol):
             self.output.reply_unmuted(rejection)  # not counted as a command error
             self.close()
 
+    @override
     def data_received(self, data: bytes) -> None:
         # If the turn's time is used up, the data is only buffered below, and runs in a later turn.
         if len(data) > _SHORT_READ_BYTES and self.flow.turn_budget.is_spent():
@@ -143,6 +145,7 @@ class Connection(asyncio.Protocol):
         if is_large:
             self._registry.charge_memory(len(data))
 
+    @override
     def eof_received(self) -> bool:
         """Reply to the received commands, then close. Return whether the socket must stay open until then."""
         if self.is_closed:
@@ -153,6 +156,7 @@ class Connection(asyncio.Protocol):
             return False
         return self.input.has_more or self.replies.outstanding > 0
 
+    @override
     def connection_lost(self, error: Exception | None) -> None:
         # An error in the statistics or the log must not keep the client's locks, or its share of maxclients.
         try:
@@ -163,11 +167,13 @@ class Connection(asyncio.Protocol):
             self.input.discard()
             self._registry.remove(self)
 
+    @override
     def pause_writing(self) -> None:
         self.flow.is_writable = False
         self._registry.charge_memory(self.endpoint.unsent_bytes)
         self._update_read_pause()
 
+    @override
     def resume_writing(self) -> None:
         self.flow.is_writable = True
         self.resume()

@@ -25,6 +25,7 @@ import threading
 import time
 from collections.abc import Iterator
 from pathlib import Path
+from typing import override
 
 from rocksdict import (
     AccessType,
@@ -406,27 +407,35 @@ class AbandonedRocks(Rocks):
         self.path = rocks.path
         self.database = rocks.database
 
+    @override
     def find_missing(self) -> Path | None:
         return None
 
+    @override
     def deleted_wal_files(self) -> list[Path]:
         return []
 
+    @override
     def preallocate_wal(self, write_buffer_bytes: int = WRITE_BUFFER_BYTES) -> None:
         pass
 
+    @override
     def compact_range(self, start: bytes, end: bytes) -> None:
         pass
 
+    @override
     def is_compaction_stalled(self) -> bool:
         return False
 
+    @override
     def put(self, key: bytes, value: bytes) -> None:
         pass
 
+    @override
     def write(self, batch: WriteBatch) -> None:
         pass
 
+    @override
     def close(self) -> None:
         with contextlib.suppress(StorageError):
             super().close()

@@ -7,7 +7,7 @@ limited.
 import asyncio
 from collections.abc import Callable
 from http import HTTPStatus
-from typing import TypeAlias, cast
+from typing import TypeAlias, cast, override
 
 import h11
 import msgspec
@@ -56,6 +56,7 @@ class HttpConnection(asyncio.Protocol):
         self._timer: asyncio.TimerHandle | None = None
         self._is_head = False
 
+    @override
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = cast(asyncio.Transport, transport)
         if len(self._connections.open) >= limits.HTTP_CONNECTIONS_MAX:
@@ -65,11 +66,13 @@ class HttpConnection(asyncio.Protocol):
         loop = asyncio.get_running_loop()
         self._timer = loop.call_later(limits.HTTP_MS_MAX / 1000, self._transport.abort)
 
+    @override
     def connection_lost(self, _: Exception | None) -> None:
         self._connections.open.discard(self)
         if self._timer is not None:
             self._timer.cancel()
 
+    @override
     def data_received(self, data: bytes) -> None:
         if self._http.our_state is not h11.IDLE:
             return  # already responded

@@ -10,7 +10,7 @@ import socket
 import ssl
 from collections.abc import Callable
 from contextlib import suppress
-from typing import Any, NamedTuple, TypeAlias, cast
+from typing import Any, NamedTuple, TypeAlias, cast, override
 
 from resplock import limits
 from resplock.cluster.addresses import join_host
@@ -57,6 +57,7 @@ class Stream(asyncio.Protocol):
 
     # --- asyncio.Protocol ------------------------------------------------------------------------
 
+    @override
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self.transport = cast(asyncio.Transport, transport)  # not a subclass in uvloop
         name = transport.get_extra_info("peername") or ("", 0)
@@ -67,6 +68,7 @@ class Stream(asyncio.Protocol):
         _enable_keepalive(transport.get_extra_info("socket"))
         self._on_connected(self)
 
+    @override
     def data_received(self, data: bytes) -> None:
         if self.close_reason:
             return
@@ -88,9 +90,11 @@ class Stream(asyncio.Protocol):
         except PeerError as error:
             self._abort_and_notify(str(error), is_violation=True)
 
+    @override
     def eof_received(self) -> bool:
         return False  # peers never half-close, so let the transport close
 
+    @override
     def connection_lost(self, error: Exception | None) -> None:
         self.transport = None
         reason = "the peer closed the connection" if error is None else _reason(error)

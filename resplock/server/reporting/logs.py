@@ -11,7 +11,7 @@ import os
 import sys
 import threading
 from types import TracebackType
-from typing import TextIO, cast
+from typing import TextIO, cast, override
 
 import structlog
 
@@ -153,6 +153,7 @@ def _output(fd: int) -> StandardStream:
 class _Forwarder(logging.Handler):
     """Forwards standard `logging` records, mainly from asyncio, to structlog."""
 
+    @override
     def emit(self, record: logging.LogRecord) -> None:
         logger.log(record.levelno, record.getMessage(), exc_info=record.exc_info)
 

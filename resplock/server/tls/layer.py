@@ -13,7 +13,7 @@ See RFC 8446 (TLS 1.3) and RFC 5246 (TLS 1.2).
 import asyncio
 import select
 import ssl
-from typing import Any, Protocol, cast
+from typing import Any, Protocol, cast, override
 
 from resplock.cluster.addresses import join_host
 
@@ -83,6 +83,7 @@ class TlsLayer(asyncio.Protocol):
 
     # --- the socket's protocol -------------------------------------------------------------------
 
+    @override
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = cast(asyncio.Transport, transport)  # not a subclass in uvloop
         if peer := transport.get_extra_info("peername"):
@@ -91,6 +92,7 @@ class TlsLayer(asyncio.Protocol):
         if self._has_started:
             self._scheduler.step(self, 0)
 
+    @override
     def data_received(self, data: bytes) -> None:
         if self._is_open:
             if not self._close_notify_sent:
@@ -112,12 +114,14 @@ class TlsLayer(asyncio.Protocol):
             self._transport.pause_reading()
             self._scheduler.step(self, len(data))
 
+    @override
     def eof_received(self) -> bool:
         if not self._is_open:
             return False
         self._report_eof()
         return self._keeps_open
 
+    @override
     def connection_lost(self, error: Exception | None) -> None:
         try:
             if self._is_open:
@@ -240,10 +244,12 @@ class TlsLayer(asyncio.Protocol):
             return self._tls.getpeercert()
         return default if self._transport is None else self._transport.get_extra_info(name, default)
 
+    @override
     def pause_writing(self) -> None:
         if self._is_open:
             self._inner.pause_writing()
 
+    @override
     def resume_writing(self) -> None:
         if self._is_open:
             self._inner.resume_writing()

@@ -19,7 +19,7 @@ from bisect import bisect_left, bisect_right
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import chain
 from operator import attrgetter
-from typing import Any, Final, Protocol, final
+from typing import Any, Final, Protocol, final, override
 
 from resplock import limits
 
@@ -127,24 +127,30 @@ class HoldIndex[Item: Indexable](Sequence[Item]):  # noqa: PLW1641 - `__eq__` al
 
     # --- reading ---------------------------------------------------------------------------------
 
+    @override
     def __len__(self) -> int:
         return self._count
 
+    @override
     def __iter__(self) -> Iterator[Item]:
         return chain.from_iterable([block.holds for block in self._blocks])
 
+    @override
     def __reversed__(self) -> Iterator[Item]:
         return reversed(list(self))
 
+    @override
     def __getitem__(self, position: Any) -> Any:
         """Return the hold at a position. Only position 0, the oldest hold, takes constant time."""
         return self._blocks[0].holds[0] if position == 0 else tuple(self)[position]
 
+    @override
     def __eq__(self, other: object) -> bool:
         if not isinstance(other, (tuple, HoldIndex)):
             return NotImplemented
         return self._count == len(other) and tuple(self) == tuple(other)
 
+    @override
     def __repr__(self) -> str:
         return f"HoldIndex({tuple(self)!r})"
 

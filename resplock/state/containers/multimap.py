@@ -6,7 +6,7 @@ the keys of a dict.
 """
 
 from collections.abc import Iterable, KeysView
-from typing import Any, Protocol, TypeAlias
+from typing import Any, Protocol, TypeAlias, override
 
 from resplock.operations import ClientId
 from resplock.state.containers.untracked import untracked
@@ -100,12 +100,14 @@ class ClientMultiMap[Member: Sortable](MultiMap[ClientId, Member]):
         self.incarnations: dict[tuple[NodeId, int], int] = {}
         """The number of clients that have members, by (node, incarnation)."""
 
+    @override
     def add(self, key: ClientId, member: Member) -> None:
         if not self.count(key):
             incarnation = (key.node, key.incarnation)
             self.incarnations[incarnation] = self.incarnations.get(incarnation, 0) + 1
         super().add(key, member)
 
+    @override
     def remove(self, key: ClientId, member: Member) -> None:
         super().remove(key, member)
         if self.count(key):
