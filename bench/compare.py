@@ -20,7 +20,7 @@ from contextlib import ExitStack
 from functools import partial
 from pathlib import Path
 from subprocess import PIPE
-from typing import Any, Protocol, Self, TypeAlias
+from typing import Any, Protocol, Self
 
 from bench.clients.go_libraries import GoLibraries
 from bench.clients.lockbench import (
@@ -47,7 +47,7 @@ from bench.systems.servers import (
     report_header,
 )
 
-Measured: TypeAlias = Server | RaftCluster[Any] | ExternalServer
+type Measured = Server | RaftCluster[Any] | ExternalServer
 SETTLE_S = 1.1
 """How long resplock may keep working after a run: it writes the lock history once per second."""
 BOUND_FRACTION = 0.9

@@ -29,7 +29,7 @@ from bench.systems.servers import CHECKOUT, BenchError, benchmark, data_parent, 
 CLUSTER_SIZES = (3, 5)
 PLACEMENTS = {"Leader": slice(0, 1), "Followers": slice(1, None), "All nodes": slice(None)}
 """The nodes to which the clients connect, in a list that starts with the leader."""
-Costs = list[float]
+type Costs = list[float]
 """The CPU time of each node in one run, in microseconds per cycle of the cluster. The leader is first."""
 
 

@@ -31,7 +31,7 @@ import time
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack
 from pathlib import Path
-from typing import Any, NamedTuple, TypeAlias
+from typing import Any, NamedTuple
 
 from bench.clients.client import Client
 from bench.clients.lockbench import REDIS_PY, SHARED_NAMES, Lockbench, parse_result
@@ -77,7 +77,7 @@ WARMUP_S = 0.5
 _names = itertools.count(1)
 
 
-ClusterFactory: TypeAlias = Callable[[], Cluster]
+type ClusterFactory = Callable[[], Cluster]
 """A factory for a cluster that is not yet started; `with` starts it."""
 
 

@@ -6,14 +6,13 @@ the limit also takes time.
 
 from collections.abc import Iterator
 from functools import partial
-from typing import TypeAlias
 
 from bench.clients.client import Client, encode
 from bench.measurements.large import measure_stalls
 from bench.output.results import Measurement
 from bench.systems.cluster import Cluster
 
-Commands: TypeAlias = list[tuple[str, ...]]
+type Commands = list[tuple[str, ...]]
 
 PING_MS_MAX = 250.0
 """The bound for `--check`. The pipeline of SPOP commands, which returns 600,000 members, comes closest."""

@@ -23,7 +23,7 @@ OK, ONE, NIL = "+OK ", ":1 ", "$-1 "
 GRANTED, RELEASED = "~ granted ~ version :", "~ released "
 LOGIN = step(f"AUTH {USER} {PASSWORD}", OK)
 
-Planner = Callable[[], Plan]
+type Planner = Callable[[], Plan]
 """Returns a plan, after recording its library if necessary. Raises BenchError."""
 
 

@@ -17,7 +17,7 @@ from bench.width.loads import Load, Program
 from bench.width.replay import Plan, Replay
 from bench.width.report import ETCD, REDIS, REDISRAFT, Results, Row, Run
 
-System = Server | RaftCluster[Any]
+type System = Server | RaftCluster[Any]
 
 
 class Runner:

@@ -4,7 +4,7 @@ Pure.
 """
 
 from collections.abc import Mapping
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple
 
 
 class AclCommand(NamedTuple):
@@ -20,7 +20,7 @@ class AclCommand(NamedTuple):
     """Whether the command is exempt from ACL checks, like AUTH."""
 
 
-Catalog: TypeAlias = Mapping[str, AclCommand]
+type Catalog = Mapping[str, AclCommand]
 """All known commands by name. Includes unsupported Redis commands, because rules copied from a Redis server
 may name them.
 """

@@ -6,7 +6,7 @@ each in memory. Chunks that are identical on all nodes, as most are, are not com
 
 from collections import deque
 from collections.abc import Iterable, Iterator, Sequence
-from typing import Any, TypeAlias
+from typing import Any
 
 import msgspec
 
@@ -27,8 +27,8 @@ DIFFERENCES_MAX = 10_000
 _VALUE_BYTES_SHOWN = 60
 """The maximum number of bytes of a value to show."""
 
-_Record: TypeAlias = Lock | CollectionPart
-_SortKey: TypeAlias = tuple[bool, int, LockName]
+type _Record = Lock | CollectionPart
+type _SortKey = tuple[bool, int, LockName]
 """A record's sort key in a snapshot: locks come before collections, each ordered by hash slot and name."""
 
 _ELEMENT_NOUNS = {

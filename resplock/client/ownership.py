@@ -30,7 +30,7 @@ from resplock.client.process import process_key
 from resplock.client.protocol.commands import Fields
 from resplock.client.protocol.hold import Hold
 
-Caller = threading.Thread | asyncio.Task[Any]
+type Caller = threading.Thread | asyncio.Task[Any]
 
 _RECORDS_MAX = 100
 """The maximum number of unreleased holds that are kept for callers without a hold of their own."""

@@ -4,13 +4,13 @@ Pure. Used by `resplock status` and the web console.
 """
 
 from collections.abc import Iterator, Mapping
-from typing import Any, TypeAlias
+from typing import Any
 
 import msgspec
 
 from resplock.cluster.addresses import PEER_PORT_OFFSET, split_host
 
-NodeStatus: TypeAlias = dict[str, Any]
+type NodeStatus = dict[str, Any]
 """The reply to RAFT.STATUS, by field."""
 
 
@@ -23,7 +23,7 @@ class StatusUnavailable(Exception):
         self.is_denied = is_denied
 
 
-NodeStatuses: TypeAlias = dict[str, NodeStatus | StatusUnavailable]
+type NodeStatuses = dict[str, NodeStatus | StatusUnavailable]
 """Each member's status, or the reason why it is unavailable, by node ID."""
 
 _KEYS_SHOWN_MAX = 10

@@ -56,7 +56,7 @@ from resplock.resp.quoting import readable
 TOKEN_HEADER = "X-Resplock-Token"
 _STATIC = Path(__file__).with_name("static")
 
-Endpoint = Callable[[Request], Awaitable[Response]]
+type Endpoint = Callable[[Request], Awaitable[Response]]
 
 
 class SessionForm(msgspec.Struct):

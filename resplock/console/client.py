@@ -7,7 +7,7 @@ separate client with its own connections; see the package's invariant.
 import asyncio
 from collections.abc import AsyncGenerator
 from contextlib import aclosing
-from typing import Any, NamedTuple, Protocol, TypeAlias
+from typing import Any, NamedTuple, Protocol
 
 from redis.backoff import NoBackoff
 from redis.exceptions import (
@@ -25,7 +25,7 @@ from resplock.client.protocol.retries import ErrorKind, classify
 from resplock.console.connections import Connections
 from resplock.console.nodes import Node, Nodes
 
-Argument: TypeAlias = str | bytes | int
+type Argument = str | bytes | int
 
 _REPLY_TIMEOUT_S = 2.0
 _HISTORY_COMMANDS = ("LOCK.HISTORY", "LOCK.WAITS")

@@ -6,7 +6,7 @@ Pure, except for the client and the clock that are passed in.
 import heapq
 import re
 from collections.abc import Callable
-from typing import Any, TypeAlias
+from typing import Any
 
 import msgspec
 
@@ -35,7 +35,7 @@ _SECOND_PASS = "2:"
 _PLAIN_PAIR = re.compile(r"([\w.:/@-]{1,64})=([\w.:/@-]{0,256})", re.ASCII)
 """A metadata filter that has only one reading, so the server can apply it."""
 
-Reply: TypeAlias = dict[bytes, Any]
+type Reply = dict[bytes, Any]
 """A lock as LOCK.GET and LOCK.LIST return it."""
 
 

@@ -20,7 +20,7 @@ _STAR, _ANY, _OPEN, _CLOSE, _RANGE, _ESCAPE = b"*?[]-\\"
 _METACHARACTERS = b"*?[\\"
 _ALL_BYTES = frozenset(range(256))
 
-Matcher = Callable[[bytes], bool]
+type Matcher = Callable[[bytes], bool]
 
 
 def steps_per_byte(pattern: bytes) -> int:

@@ -66,7 +66,7 @@ class SkipCommand(msgspec.Struct, frozen=True, array_like=True, tag=6):
     index: int
 
 
-AdminRequest: TypeAlias = (
+AdminRequest: TypeAlias = (  # noqa: UP040 (msgspec decodes it)
     AddServer | RemoveServer | TransferLeadership | RaiseLevel | CheckConsistency | SkipCommand
 )
 

@@ -5,7 +5,7 @@ possibly over several turns. An internal error stops the applier until `Recovery
 """
 
 from collections.abc import Callable, Generator, Sequence
-from typing import Final, NamedTuple, TypeAlias, final
+from typing import Final, NamedTuple, final
 
 from resplock.errors import CommandError
 from resplock.node.batches import Batch
@@ -46,7 +46,7 @@ class _LongEntry(NamedTuple):
 
 
 _BATCH: Final = EntryKind.BATCH  # cached: the enum lookup is slow on the hot path
-_Applied: TypeAlias = tuple[Batch | None, Sequence[Operation], Sequence[Result]]
+type _Applied = tuple[Batch | None, Sequence[Operation], Sequence[Result]]
 """An applied entry: its batch if this node proposed it, its operations, and their outcomes. A plain tuple,
 because one is created per entry and a named tuple is slower.
 """

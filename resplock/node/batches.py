@@ -6,7 +6,7 @@ Pure.
 import enum
 from collections.abc import Iterator, Mapping, Sequence
 from types import MappingProxyType
-from typing import Final, Protocol, TypeAlias, final
+from typing import Final, Protocol, final
 
 from resplock import limits
 from resplock.operations import Busy, Operation, Result, Senders
@@ -41,7 +41,7 @@ def wait_group_of(client: Client | None) -> object:
     return getattr(client, "wait_group", None)
 
 
-FastPathRanges: TypeAlias = tuple[tuple[int, int], ...]
+type FastPathRanges = tuple[tuple[int, int], ...]
 """Runs of one client's consecutive operations, as (position, count), that no unresolved command of the same
 client precedes. The leader may reject them without a log entry: see
 `resplock.node.requests.contended_fast_path`.
@@ -55,7 +55,7 @@ TOO_LARGE: Final = Busy(
 
 _NO_REJECTIONS: Mapping[int, Result] = MappingProxyType({})
 
-Replies: TypeAlias = list[tuple[Client | None, Sequence[Result]]]
+type Replies = list[tuple[Client | None, Sequence[Result]]]
 """The results to deliver, in order. A client of None is the node itself, and gets no delivery."""
 
 

@@ -5,7 +5,6 @@ queue holds the newest EVENTS_MAX of them; older ones are dropped if the runtime
 """
 
 import enum
-from typing import TypeAlias
 
 import msgspec
 
@@ -48,4 +47,4 @@ class CaughtUp(msgspec.Struct, frozen=True):
     """A leader has brought this server's stale log up to date, and the server votes again."""
 
 
-RaftEvent: TypeAlias = MembershipChanged | LeaderFound | StaleLogDetected | CaughtUp
+type RaftEvent = MembershipChanged | LeaderFound | StaleLogDetected | CaughtUp

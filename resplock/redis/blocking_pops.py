@@ -34,7 +34,7 @@ def parse_timeout_ms(raw: bytes) -> int:
     return int(wait_ms.to_integral_value(ROUND_CEILING))
 
 
-_Kind = Literal["list", "zset"]
+type _Kind = Literal["list", "zset"]
 
 
 def _blocking_pop(*, from_front: bool, kind: _Kind = "list") -> Parse:

@@ -9,7 +9,7 @@ Source: `rdbLoadObject` in Redis's `rdb.c`.
 import math
 import struct
 from collections.abc import Callable, Iterable
-from typing import Final, Literal, NamedTuple, TypeAlias
+from typing import Final, Literal, NamedTuple
 
 from resplock.errors import CommandError
 from resplock.limits import ARGUMENT_BYTES_MAX, ELEMENTS_MAX
@@ -51,7 +51,7 @@ _COMPACT_ENCODINGS: Final[dict[int, tuple[CollectionType, Callable[[bytes], list
 }
 _RDB_TYPES: Final[dict[CollectionType, int]] = {"list": _LIST, "set": _SET, "hash": _HASH}
 
-ScoredMembers: TypeAlias = Iterable[tuple[bytes, float]]
+type ScoredMembers = Iterable[tuple[bytes, float]]
 
 
 def dump_words(kind: CollectionType, words: Iterable[bytes], count: int) -> bytes:

@@ -9,7 +9,7 @@ import re
 from collections.abc import Callable
 from decimal import ROUND_HALF_EVEN, Context, Decimal, DecimalException
 from functools import lru_cache
-from typing import Final, TypeAlias
+from typing import Final
 
 from resplock import operations as ops
 from resplock.errors import CommandError, LimitExceeded
@@ -18,7 +18,7 @@ from resplock.operations import Del, SetString
 from resplock.redis.rdb_values import decode_value
 from resplock.types import DB_PREFIXES, LockName
 
-Parse: TypeAlias = Callable[[list[bytes], int], ops.Operation | ops.Query]
+type Parse = Callable[[list[bytes], int], ops.Operation | ops.Query]
 
 
 class Grammar:

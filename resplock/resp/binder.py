@@ -32,7 +32,7 @@ tracebacks. Errors are built by closures, off the hot path.
 import linecache
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from typing import TYPE_CHECKING, Any, TypeAlias
+from typing import TYPE_CHECKING, Any
 
 import msgspec
 
@@ -78,8 +78,8 @@ class LocalCall(msgspec.Struct, frozen=True):
     argv: list[bytes]
 
 
-BoundCommand: TypeAlias = Operation | Query | LocalCall
-Binder: TypeAlias = Callable[[list[bytes], int], BoundCommand]
+type BoundCommand = Operation | Query | LocalCall
+type Binder = Callable[[list[bytes], int], BoundCommand]
 
 
 def field_default(struct_type: type[Any], argument: Argument) -> object:

@@ -38,14 +38,14 @@ import re
 from collections.abc import Iterator, Mapping
 from functools import cached_property
 from types import MappingProxyType
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple
 
 from msgspec.structs import replace
 
 from resplock.resp.arguments import Argument, ListLength
 from resplock.resp.reply_schemas import Field, Reply, RespType
 
-ArgumentTypes: TypeAlias = Mapping[str, Argument | ListLength]
+type ArgumentTypes = Mapping[str, Argument | ListLength]
 """Argument types, by the labels that `*` lines use. The page supplies the remaining fields of each argument.
 An unlisted value is a `Text`, and a `ListLength` is the length that precedes a list.
 """

@@ -16,7 +16,7 @@ from collections.abc import Callable, Iterable, Sequence
 from functools import cache
 from itertools import chain
 from operator import attrgetter
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 import msgspec
 
@@ -48,10 +48,10 @@ _STEP_BYTES_MAX: Final = 24
 PRECOMPUTED_HUNDREDTHS: Final = 512
 """The number of precomputed double replies (0.0, 0.01, ...)."""
 
-Encoder: TypeAlias = Callable[[Any], bytes]
-Encoders: TypeAlias = dict[type[Any], Encoder]
-PipelineEncoder: TypeAlias = Callable[[Sequence[Any]], bytes]
-PipelineEncoders: TypeAlias = dict[type[Any], PipelineEncoder]
+type Encoder = Callable[[Any], bytes]
+type Encoders = dict[type[Any], Encoder]
+type PipelineEncoder = Callable[[Sequence[Any]], bytes]
+type PipelineEncoders = dict[type[Any], PipelineEncoder]
 
 
 # --- Python values -------------------------------------------------------------------------------

@@ -6,7 +6,7 @@ exact messages.
 """
 
 from collections.abc import Callable
-from typing import TypeAlias, override
+from typing import override
 
 from resplock import limits
 from resplock.errors import CommandError
@@ -78,7 +78,7 @@ def count_parser(argument: Argument, errors: BindErrors) -> Callable[[bytes], in
 PRINTABLE_NON_SPACE = bytes(range(0x21, 0x7F))
 """The bytes allowed in a client name: printable ASCII without the space."""
 
-ErrorFactory: TypeAlias = Callable[..., CommandError]
+type ErrorFactory = Callable[..., CommandError]
 
 
 def fixed_error(text: str) -> ErrorFactory:

@@ -3,13 +3,13 @@
 Pure. Indexes start at 0. A failed check raises BuiltinError.
 """
 
-from typing import Final, TypeAlias
+from typing import Final
 
 from resplock.script.errors import BuiltinError
 from resplock.script.run import Run
 from resplock.script.values import Table, Value, to_integer, to_number, to_text, type_name
 
-Arguments: TypeAlias = list[Value]
+type Arguments = list[Value]
 
 
 def optional_argument(arguments: Arguments, index: int) -> Value:

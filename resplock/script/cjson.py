@@ -350,7 +350,7 @@ class _Decoder:
 
 # --- the library ---------------------------------------------------------------------------------
 
-_Method = Callable[[Run, _Settings, Arguments, str], list[Value]]
+type _Method = Callable[[Run, _Settings, Arguments, str], list[Value]]
 """A function of the library. It also gets the library's settings and its own name."""
 
 

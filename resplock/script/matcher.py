@@ -6,14 +6,14 @@ matching reaches it. Lua 5.1 manual, section 5.4.1.
 """
 
 import string
-from typing import Final, TypeAlias
+from typing import Final
 
 from resplock import limits
 from resplock.script.errors import BuiltinError
 from resplock.script.run import Run
 from resplock.script.values import Value
 
-_Item: TypeAlias = tuple[int, bytes, int]
+type _Item = tuple[int, bytes, int]
 """A pattern item: its kind, a byte set or text, and the index of a capture. A byte set is a table of 256
 bytes, with 1 for a member and 0 otherwise.
 """

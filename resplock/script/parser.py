@@ -7,7 +7,7 @@ limits must be enforced during parsing.
 """
 
 from collections.abc import Callable, Iterable
-from typing import Final, NoReturn, TypeAlias
+from typing import Final, NoReturn
 
 from resplock import limits
 from resplock.script import extended, lexer, stdlib, syntax
@@ -35,7 +35,7 @@ _FREE_VARIABLES: Final = 4
 """In the extended dialect, each further variable that a statement or call initializes costs a step."""
 _SLOTS_PER_STEP: Final = 32
 """A call costs one more step for this many slots of its frame beyond LOCALS_MAX."""
-ExpressionParser: TypeAlias = Callable[[], syntax.Expression]
+type ExpressionParser = Callable[[], syntax.Expression]
 _BLOCK_TERMINATORS: Final = frozenset({"end", "else", "elseif", "until", lexer.END})
 
 

@@ -3,8 +3,6 @@
 Pure.
 """
 
-from typing import TypeAlias
-
 import msgspec
 
 
@@ -20,4 +18,4 @@ class ErrorReply(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=2):
     text: bytes
 
 
-Reply: TypeAlias = "None | int | bytes | StatusReply | ErrorReply | list[Reply]"
+type Reply = None | int | bytes | StatusReply | ErrorReply | list[Reply]

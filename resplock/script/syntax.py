@@ -5,7 +5,6 @@ Pure. A node's `height` is the number of levels below it, which is also the call
 """
 
 from dataclasses import dataclass, field
-from typing import TypeAlias
 
 from resplock.script.values import Scalar, Value
 
@@ -132,7 +131,7 @@ class FunctionBody:
     has_tail_calls: bool = False
 
 
-Expression: TypeAlias = (
+type Expression = (
     Constant
     | ReadLocal
     | ReadGlobal
@@ -260,7 +259,7 @@ class Break:
     height: int = 0
 
 
-Statement: TypeAlias = (
+type Statement = (
     Declare
     | DeclareFunction
     | Assign

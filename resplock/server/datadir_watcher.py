@@ -29,7 +29,7 @@ from resplock.server.process.tasks import raise_task_error
 
 logger = structlog.get_logger()
 
-Writers = dict[Path, Callable[[], None]]
+type Writers = dict[Path, Callable[[], None]]
 """Files that must exist, each with the function that writes it again."""
 
 

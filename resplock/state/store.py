@@ -99,7 +99,7 @@ _UNBOXED_INTEGER_MAX: Final = 2**61
 """The compiled build compares integers up to this size without allocating, unlike INTEGER_MAX."""
 _FIRST_COLLECTION_MODE: Final = Mode.HASH  # cached: the enum lookup is slow on the hot path
 
-Slot = dict[LockName, Lock]
+type Slot = dict[LockName, Lock]
 """The locks of one hash slot."""
 
 

@@ -12,7 +12,7 @@ elements. The only exception is that newly cached scripts stay cached.
 """
 
 from collections.abc import Callable, Iterable
-from typing import TYPE_CHECKING, TypeAlias, override
+from typing import TYPE_CHECKING, override
 
 from resplock.operations import Answer
 from resplock.state.components.backoff import MeanHoldTimes
@@ -59,7 +59,7 @@ class BufferedHoldTimes(MeanHoldTimes):
         self.observed.append((name, held_ms))
 
 
-_RequestKey: TypeAlias = tuple[bytes, bytes, LockName]
+type _RequestKey = tuple[bytes, bytes, LockName]
 """An owner, a REQUEST ID and a key of its scope."""
 
 

@@ -20,7 +20,7 @@ STATUS_TIMEOUT_S = 1.0
 """The time after which a node that does not reply counts as unavailable."""
 VOTERS = ("leader", "follower", "candidate")
 
-Status = dict[str, Any]
+type Status = dict[str, Any]
 """A RAFT.STATUS reply, with bytes decoded to strings."""
 
 

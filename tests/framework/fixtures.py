@@ -22,8 +22,8 @@ _SERVERS = pytest.StashKey[list[ServerProcess]]()
 _FAILED = pytest.StashKey[bool]()
 _LOG_CHARACTERS_MAX = 8_000
 
-MakeServer = Callable[..., ServerProcess]
-MakeCluster = Callable[..., Cluster]
+type MakeServer = Callable[..., ServerProcess]
+type MakeCluster = Callable[..., Cluster]
 
 
 @pytest.hookimpl(wrapper=True)

@@ -115,7 +115,7 @@ class Installed(NamedTuple):
     """The library's name and version."""
 
 
-Origin = Pip | Npm | Maven | Go | Debian | Conda | Git | Replayed | Installed
+type Origin = Pip | Npm | Maven | Go | Debian | Conda | Git | Replayed | Installed
 
 
 class Fetched(NamedTuple):

@@ -20,8 +20,8 @@ from functools import partial
 
 from tests.framework import wire
 
-Command = list[bytes]
-Intercept = Callable[[bytes], "bytes | None"]
+type Command = list[bytes]
+type Intercept = Callable[[bytes], bytes | None]
 """Gets each chunk that the client sends. Returns the reply to it, or None to forward it."""
 
 _HANDSHAKE = ("HELLO", "AUTH", "SELECT")

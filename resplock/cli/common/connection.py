@@ -42,7 +42,7 @@ _PROBE_TIMEOUT_S = 2.0
 _PREFIX = "connection_"
 """Starts the parameter name of each connection option, to keep it apart from the command's own options."""
 
-Command = Callable[..., None]
+type Command = Callable[..., None]
 
 
 def _option(*flags: str, **attributes: Any) -> Option:

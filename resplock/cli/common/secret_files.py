@@ -15,7 +15,7 @@ from click.core import ParameterSource
 from resplock.errors import ConfigError
 from resplock.system.text_files import decode
 
-Callback = Callable[[click.Context, click.Parameter, Any], Any]
+type Callback = Callable[[click.Context, click.Parameter, Any], Any]
 
 
 def read_secret(path: Path) -> str:

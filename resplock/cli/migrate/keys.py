@@ -6,7 +6,7 @@ Expiry times are on this process's monotonic clock, so the wall clocks of the se
 import math
 import time
 from itertools import chain
-from typing import Any, Literal, NamedTuple, TypeAlias
+from typing import Any, Literal, NamedTuple
 
 from resplock.operations import CollectionType
 from resplock.redis import rdb_values
@@ -47,8 +47,8 @@ class Key(NamedTuple):
         return rdb_values.dump_words(self.type, words, len(self.value))
 
 
-Keys: TypeAlias = dict[bytes, Key]
-Problems: TypeAlias = dict[bytes, str]
+type Keys = dict[bytes, Key]
+type Problems = dict[bytes, str]
 """What is wrong with each of some keys."""
 
 

@@ -7,7 +7,7 @@ import time
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from functools import cached_property
-from typing import Any, TypeAlias, override
+from typing import Any, override
 
 import redis
 
@@ -15,7 +15,7 @@ from resplock.cli.common.target import Target
 from resplock.client.protocol.retries import missing_colon_hint
 from resplock.errors import ResplockError
 
-Command: TypeAlias = tuple[bytes | str | int, ...]
+type Command = tuple[bytes | str | int, ...]
 
 _TIMEOUT_S = 30.0
 _FIXED_ARGUMENTS = {

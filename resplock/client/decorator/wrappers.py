@@ -50,7 +50,7 @@ class _Call(NamedTuple):
     is_by_name: bool = False
 
 
-_Step = Callable[[Arguments], Arguments]
+type _Step = Callable[[Arguments], Arguments]
 
 
 class Routes:

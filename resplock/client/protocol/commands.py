@@ -6,8 +6,8 @@ from redis.exceptions import ConnectionError
 
 from resplock.client.protocol.effects import Args
 
-Name = str | bytes
-Fields = dict[str, Any]
+type Name = str | bytes
+type Fields = dict[str, Any]
 
 
 class Target(NamedTuple):

@@ -13,7 +13,7 @@ from resplock.client.protocol.effects import REPLY_TIMEOUT_S, Send, Steps
 from resplock.client.protocol.hold import Hold
 from resplock.client.protocol.retries import COMMAND_ERRORS, ErrorKind, classify, unwrap
 
-ContendedCallback = Callable[[int], object]
+type ContendedCallback = Callable[[int], object]
 
 
 class ContentionMonitor:

@@ -14,7 +14,7 @@ from redis.exceptions import ConnectionError, ResponseError
 
 from resplock.client.protocol.commands import text
 
-Address = tuple[str, int]
+type Address = tuple[str, int]
 
 REFRESH_INTERVAL_S = 60.0
 

@@ -13,8 +13,8 @@ from collections.abc import Callable, Generator
 from enum import IntEnum
 from typing import Any, NamedTuple, Protocol
 
-Arg = bytes | str | int
-Args = tuple[Arg, ...]
+type Arg = bytes | str | int
+type Args = tuple[Arg, ...]
 """A command name and its arguments."""
 
 
@@ -148,7 +148,7 @@ class Receive(NamedTuple):
     timeout_s: float
 
 
-Effect = Send | SharedWait | Sleep | LockMutex | Receive
+type Effect = Send | SharedWait | Sleep | LockMutex | Receive
 type Steps[Result] = Generator[Effect, Any, Result]
 """A rule: a generator that yields effects and returns a `Result`."""
 

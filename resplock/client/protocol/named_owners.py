@@ -22,7 +22,7 @@ TOKENS_MAX = 10_000
 """How many tokens are tracked. Beyond that, the oldest are forgotten."""
 _RELEASED = "it was released through another lock object"
 
-_Key = tuple[bytes, bytes, int]
+type _Key = tuple[bytes, bytes, int]
 """A lock's key, an owner and a fencing token."""
 
 

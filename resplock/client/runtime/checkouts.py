@@ -19,7 +19,7 @@ from resplock.client.runtime.resp import for_packer
 from resplock.client.runtime.sync_driver import SyncDriver, run_in_background
 from resplock.client.runtime.threads import start_daemon
 
-Ask = Callable[[Args], Awaitable[Any]]
+type Ask = Callable[[Args], Awaitable[Any]]
 """Sends a command, and returns its reply or the server's rejection."""
 
 

@@ -16,7 +16,7 @@ from redis.exceptions import ConnectionError, MovedError, RedisClusterException
 
 from resplock.client.protocol.discovery import Address, MemberList
 
-Peer = Address | str
+type Peer = Address | str
 """A host and a port, or the path of a Unix socket."""
 
 _failure_sequence = itertools.count(1)

@@ -34,7 +34,7 @@ _LAST_CHANCE_S = 0.05
 _THROTTLED_DELAY_S = 15.0
 
 
-Work = Callable[[], Coroutine[Any, Any, None]]
+type Work = Callable[[], Coroutine[Any, Any, None]]
 
 
 class Signal(Protocol):

@@ -56,7 +56,7 @@ _PASSED = "_resplock_identity"
 _DENIED_USER = re.compile(r"User (\S+) has no permissions")
 _UNKNOWN_OWNER = "resplock-database-check"
 
-Test = Callable[[Any, Ask], Awaitable[Any]]
+type Test = Callable[[Any, Ask], Awaitable[Any]]
 
 
 class Identity(NamedTuple):

@@ -47,7 +47,7 @@ from resplock.state.table import LockTable
 _CHECK_EVERY_MS = 500
 """How often `tick` scans all waiters. Their deadlines are only a fallback, so they need not be precise."""
 
-WaitingOperation: TypeAlias = Acquire | AcquireAll | BlockingPop
+WaitingOperation: TypeAlias = Acquire | AcquireAll | BlockingPop  # noqa: UP040 (for `isinstance`)
 
 
 def client_of(operation: WaitingOperation) -> ClientId | None:

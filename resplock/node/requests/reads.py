@@ -10,7 +10,7 @@ Invariant: each client gets its results in the order of its queries.
 
 from collections import deque
 from collections.abc import Callable, Iterable
-from typing import TypeAlias, final
+from typing import final
 
 from resplock import limits
 from resplock.errors import CommandError
@@ -25,7 +25,7 @@ from resplock.state.redis.hashes import hmget_error
 from resplock.state.table import LockTable
 from resplock.types import LockName, TimestampMs
 
-PendingQuery: TypeAlias = tuple[Client, Query]
+type PendingQuery = tuple[Client, Query]
 
 
 @final

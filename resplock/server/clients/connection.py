@@ -19,7 +19,7 @@ like an unknown command.
 import asyncio
 from collections.abc import Callable, Sequence
 from socket import socket
-from typing import Any, Final, TypeAlias, cast, final, override
+from typing import Any, Final, cast, final, override
 
 import structlog
 
@@ -68,7 +68,7 @@ _SHUTTING_DOWN = ErrorValue(
 )
 _SHUTTING_DOWN_POP = ErrorValue("UNBLOCKED", "this node is shutting down: retry on another node")
 
-Schedule: TypeAlias = "Callable[[Connection, list[list[bytes]]], int]"
+type Schedule = Callable[[Connection, list[list[bytes]]], int]
 """Starts commands until one has to wait, and returns how many have started; see `Scheduler.run`."""
 
 

@@ -7,7 +7,7 @@ this module: the scheduler itself batches and proposes the commands in `binders`
 import time
 from collections.abc import Callable
 from functools import partial
-from typing import Any, Final, TypeAlias, cast, final
+from typing import Any, Final, cast, final
 
 from resplock.errors import CommandError
 from resplock.operations import (
@@ -39,7 +39,7 @@ from resplock.server.engine import Engine
 from resplock.server.reporting import audit
 from resplock.server.reporting.audit import AUDITED
 
-LocalHandler: TypeAlias = Callable[[Connection, LocalCall], Any]
+type LocalHandler = Callable[[Connection, LocalCall], Any]
 """Runs a node-local command. Returns the reply value, NO_REPLY or REPLIES_LATER; raises CommandError."""
 
 NO_REPLY: Final = object()

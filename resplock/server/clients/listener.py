@@ -20,7 +20,7 @@ import resource
 import socket
 from collections.abc import Callable, Coroutine
 from functools import partial
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from resplock import limits
 from resplock.errors import ConfigError
@@ -122,7 +122,7 @@ def _descriptors_end(kept_free: int) -> float:
     return limit - min(kept_free, limit // 3)
 
 
-SocketFactory: TypeAlias = "Callable[[int, int], socket.socket]"
+type SocketFactory = Callable[[int, int], socket.socket]
 
 
 async def bind(
@@ -155,7 +155,7 @@ _DUAL_STACK_HOSTS = {"localhost": ("127.0.0.1", "::1"), "*": ("0.0.0.0", "::")}
 _EPHEMERAL_PORT_ATTEMPTS = 16
 """The maximum number of ephemeral ports to try, to find one that is free on all addresses."""
 
-_Address: TypeAlias = "tuple[socket.AddressFamily, Any, bool]"
+type _Address = tuple[socket.AddressFamily, Any, bool]
 """An address family, a socket address, and whether to skip the address if the system does not support it."""
 
 

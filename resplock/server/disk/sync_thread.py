@@ -9,7 +9,7 @@ from collections.abc import Callable
 from queue import SimpleQueue
 from typing import final
 
-_Callback = Callable[[], None]
+type _Callback = Callable[[], None]
 
 
 @final

@@ -3,7 +3,7 @@
 import os
 import re
 from collections.abc import Callable
-from typing import Any, TypeAlias
+from typing import Any
 
 import msgspec
 
@@ -19,7 +19,7 @@ from resplock.server.handlers import tls_settings
 from resplock.server.handlers.context import OK, Handler, ServerContext
 from resplock.server.reporting import logs
 
-Change: TypeAlias = Callable[[], object]
+type Change = Callable[[], object]
 """Applies one validated change."""
 
 

@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import Callable, Coroutine, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Protocol, TypeAlias
+from typing import TYPE_CHECKING, Any, Protocol
 
 import msgspec
 import structlog
@@ -246,7 +246,7 @@ class ServerContext:
         return (self.engine.snapshots.last_unix_ms or self.started_unix_ms) // 1000
 
 
-Handler: TypeAlias = Callable[[ServerContext, Connection, LocalCall], Any]
+type Handler = Callable[[ServerContext, Connection, LocalCall], Any]
 """A command handler. Returns the reply value, NO_REPLY or REPLIES_LATER; raises CommandError."""
 
 OK = SimpleString("OK")

@@ -9,7 +9,7 @@ command covers only the local node's clients.
 import asyncio
 from collections.abc import Awaitable, Callable
 from functools import partial
-from typing import Any, Final, NamedTuple, TypeAlias
+from typing import Any, Final, NamedTuple
 
 import msgspec
 import structlog
@@ -28,9 +28,9 @@ from resplock.types import NodeId
 
 logger = structlog.get_logger()
 
-LocalStep: TypeAlias = Callable[[ServerContext, LocalCall], Any]
+type LocalStep = Callable[[ServerContext, LocalCall], Any]
 """Runs a command on this node's clients on behalf of another node. The result must be msgpack-encodable."""
-_Responses: TypeAlias = dict[NodeId, msgspec.Raw]
+type _Responses = dict[NodeId, msgspec.Raw]
 _AS_USER: Final = b"AS-USER"
 """Precedes a user's name and a command in a request for `FanoutCommand.run_as`."""
 _PROBE: Final = b"FANOUT.PROBE"

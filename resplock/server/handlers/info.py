@@ -14,7 +14,6 @@ import sys
 from collections.abc import Callable
 from functools import partial
 from statistics import fmean
-from typing import TypeAlias
 
 from resplock import __version__
 from resplock.limits import SLOTS
@@ -34,7 +33,7 @@ from resplock.server.reporting.observer import Observer
 from resplock.state.table import LockTable
 from resplock.system import build
 
-Fields: TypeAlias = dict[str, object]
+type Fields = dict[str, object]
 
 _TTL_SAMPLE_SIZE = 200
 """The number of keys sampled for the average TTL."""

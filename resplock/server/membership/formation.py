@@ -16,7 +16,7 @@ Invariants:
 import hashlib
 import re
 from collections.abc import Mapping, Sequence
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple
 
 import msgspec
 
@@ -36,7 +36,7 @@ _LEVEL_PART = re.compile(r"-level([0-9]+)")
 level 20 computes no such part, so the others must omit it too.
 """
 
-Replies: TypeAlias = Mapping[str, Hello | str]
+type Replies = Mapping[str, Hello | str]
 """The results of one round of probes, by node ID: each node's `Hello`, or the text of the error."""
 
 

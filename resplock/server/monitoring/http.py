@@ -7,7 +7,7 @@ limited.
 import asyncio
 from collections.abc import Callable
 from http import HTTPStatus
-from typing import TypeAlias, cast, override
+from typing import cast, override
 
 import h11
 import msgspec
@@ -25,7 +25,7 @@ class Response(msgspec.Struct, frozen=True):
     content_type: str = PLAIN_TEXT
 
 
-RequestHandler: TypeAlias = Callable[[str], Response]
+type RequestHandler = Callable[[str], Response]
 """Returns the response for a URL path."""
 
 

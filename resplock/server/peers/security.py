@@ -21,7 +21,6 @@ import ssl
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
-from typing import TypeAlias
 
 from msgspec.structs import replace
 
@@ -43,7 +42,7 @@ from resplock.server.peers.peer_warnings import PeerWarnings
 from resplock.server.peers.stream import Destination, NoHandshake, Stream, dial
 from resplock.server.tls import HandshakeThrottle, TlsLayer, TlsReloader
 
-CertificateCheck: TypeAlias = "Callable[[Stream, Hello], Rejection | None]"
+type CertificateCheck = Callable[[Stream, Hello], Rejection | None]
 
 
 class PeerTls:

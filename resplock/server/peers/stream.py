@@ -10,7 +10,7 @@ import socket
 import ssl
 from collections.abc import Callable
 from contextlib import suppress
-from typing import Any, NamedTuple, TypeAlias, cast, override
+from typing import Any, NamedTuple, cast, override
 
 from resplock import limits
 from resplock.cluster.addresses import join_host
@@ -21,7 +21,7 @@ from resplock.server.peers.handshake import HandshakeRejected, Hello, Rejection,
 from resplock.server.tls import explain
 from resplock.server.tls.certificates import Certificate
 
-Payload = bytes | bytearray | memoryview
+type Payload = bytes | bytearray | memoryview
 
 _KEEPALIVE_IDLE_S, _KEEPALIVE_INTERVAL_S, _KEEPALIVE_PROBES = 5, 1, 3
 
@@ -267,7 +267,7 @@ class _OutboundHandshake:
             self.reply.exception()  # mark as retrieved, in case the dialer has given up
 
 
-ProtocolFactory: TypeAlias = "Callable[[Stream, Callable[[str], None]], asyncio.Protocol]"
+type ProtocolFactory = Callable[[Stream, Callable[[str], None]], asyncio.Protocol]
 """A factory for the protocol on a stream's socket, which may add TLS. Its second argument is a callback for
 the error if the connection fails before it is handed to the stream.
 """

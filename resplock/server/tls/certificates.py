@@ -8,11 +8,11 @@ import ipaddress
 import re
 import ssl
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from typing import Any, NamedTuple, TypeAlias
+from typing import Any, NamedTuple
 
 from resplock.keys import glob
 
-Certificate: TypeAlias = Mapping[str, Any]
+type Certificate = Mapping[str, Any]
 """A certificate as `getpeercert` of the ssl module returns it."""
 
 _VERSION_TAG = 0xA0

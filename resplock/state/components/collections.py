@@ -15,7 +15,7 @@ Invariants:
 
 from bisect import bisect_left, insort
 from collections.abc import Iterator, Sequence
-from typing import Final, TypeAlias
+from typing import Final
 
 from resplock import limits
 from resplock.errors import CommandError
@@ -38,8 +38,8 @@ ELEMENT_BYTES: Final = 16
 """The overhead charged per element, in addition to its name and value."""
 
 
-Elements: TypeAlias = dict[bytes, Element]
-ElementValues: TypeAlias = dict[bytes, bytes | float]
+type Elements = dict[bytes, Element]
+type ElementValues = dict[bytes, bytes | float]
 """The value or score of each element, in element order. Set members have the value b""."""
 
 _TOO_MANY_ELEMENTS: Final = Rejected(f"a key has at most {limits.ELEMENTS_MAX} elements")

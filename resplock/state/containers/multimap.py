@@ -6,13 +6,13 @@ the keys of a dict.
 """
 
 from collections.abc import Iterable, KeysView
-from typing import Any, Protocol, TypeAlias, override
+from typing import Any, Protocol, override
 
 from resplock.operations import ClientId
 from resplock.state.containers.untracked import untracked
 from resplock.types import LockName, NodeId
 
-HoldKey: TypeAlias = tuple[LockName, bytes]
+type HoldKey = tuple[LockName, bytes]
 """Identifies a hold as (lock name, owner)."""
 
 

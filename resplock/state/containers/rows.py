@@ -6,9 +6,9 @@ are numbered from 1, and 0 means none. The numbers are local to a replica, so no
 
 from array import array
 from collections.abc import Iterator
-from typing import Any, Final, TypeAlias, final
+from typing import Any, Final, final
 
-Row: TypeAlias = Any
+type Row = Any
 """An integer. If it were typed as one, the compiled build would allocate a copy for each array access."""
 
 _HASH_MASK: Final = (1 << 30) - 1

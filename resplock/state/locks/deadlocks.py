@@ -25,7 +25,7 @@ from resplock.state.locks import authorization
 from resplock.state.store import Store
 from resplock.types import LockName
 
-WaitEdge = tuple[LockName, bytes]
+type WaitEdge = tuple[LockName, bytes]
 """An edge of the wait-for graph: the awaited lock, and the owner that blocks it."""
 
 

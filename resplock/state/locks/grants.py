@@ -54,7 +54,7 @@ NO_OPTIONS: Final = AcquireOptions()
 
 _WRONG_TYPE = Rejected("Operation against a key holding the wrong kind of value", "WRONGTYPE")
 
-Acquisition = Acquire | AcquireAll
+type Acquisition = Acquire | AcquireAll
 
 
 def names_of(operation: Acquisition) -> tuple[LockName, ...]:

@@ -5,7 +5,7 @@ LCS_CELLS_MAX. Scripts are charged in advance (see `script_cost`).
 """
 
 from collections.abc import Iterator
-from typing import Final, TypeAlias
+from typing import Final
 
 from resplock.errors import LimitExceeded
 from resplock.limits import LCS_CELLS_MAX
@@ -14,7 +14,7 @@ from resplock.state.components.records import Hold
 from resplock.state.redis.keys.key_values import string_hold
 from resplock.state.store import Store
 
-Range: TypeAlias = tuple[int, int, int, int]
+type Range = tuple[int, int, int, int]
 """A match: (first, last) in the first value, then (first, last) in the second. All bounds are inclusive."""
 _TOO_LONG: Final = f"the lengths of two values that are compared may multiply to {LCS_CELLS_MAX}"
 

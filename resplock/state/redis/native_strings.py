@@ -4,7 +4,7 @@ Pure and deterministic.
 """
 
 from collections.abc import Callable
-from typing import Final, TypeAlias
+from typing import Final
 
 from resplock.errors import CommandError
 from resplock.operations import Del, Eval, Expire, GetTtl, Number, ScriptReply
@@ -16,9 +16,9 @@ from resplock.state.redis.keys import key_commands, key_deletion, key_reads
 from resplock.state.store import Store
 from resplock.types import LockName, key_of
 
-NativeScript: TypeAlias = Callable[[Store, Eval, int], "ScriptReply | None"]
+type NativeScript = Callable[[Store, Eval, int], ScriptReply | None]
 """(store, operation, log index) -> reply, or None, without side effects, to fall back to the interpreter."""
-SetExpiry: TypeAlias = Callable[[Store, Eval, bytes, int], "ScriptReply | None"]
+type SetExpiry = Callable[[Store, Eval, bytes, int], ScriptReply | None]
 """Sets a TTL: (store, operation, unparsed TTL, log index) -> the same result as `NativeScript`."""
 
 _ONE: Final = ScriptReply(b":1\r\n")

@@ -23,7 +23,7 @@ transaction also has its own work and reply size limits; if it exceeds them, it 
 """
 
 from collections.abc import Callable, Sequence
-from typing import TYPE_CHECKING, Any, Final, TypeAlias, cast
+from typing import TYPE_CHECKING, Any, Final, cast
 
 import msgspec
 from msgspec.structs import replace
@@ -42,7 +42,7 @@ from resplock.types import LockName
 if TYPE_CHECKING:
     from resplock.state.table import LockTable
 
-ApplyStep: TypeAlias = Callable[[ops.Operation, int], ops.Answer]
+type ApplyStep = Callable[[ops.Operation, int], ops.Answer]
 """Applies one step of a transaction: (step, log index) -> answer."""
 
 _ABORTED: Final = ops.ExecResult(None)

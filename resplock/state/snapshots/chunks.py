@@ -151,7 +151,7 @@ class UsersFileChunk(msgspec.Struct, frozen=True, array_like=True, tag=22):
     items: list[CommittedUsersFile]
 
 
-Chunk: TypeAlias = (
+Chunk: TypeAlias = (  # noqa: UP040 (msgspec decodes it)
     ScriptsChunk
     | ScriptAccountsChunk
     | LocksChunk

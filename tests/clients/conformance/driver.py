@@ -21,7 +21,7 @@ TIMEOUT_S = 60.0
 _TRANSCRIPT_LINES = 25
 _DETAILS = {"held": "holder", "unavailable": "cause", "lost": "cause", "rejected": "code"}
 
-Event = dict[str, Any]
+type Event = dict[str, Any]
 
 
 class Job:

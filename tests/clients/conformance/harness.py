@@ -25,7 +25,7 @@ from tests.clients.conformance.servers import Servers, Setup
 from tests.framework import certificates
 from tests.framework.proxy import Proxy
 
-Steps = Iterator[Callable[[], object]]
+type Steps = Iterator[Callable[[], object]]
 
 _POLL_INTERVAL_S = 0.1
 

@@ -12,7 +12,7 @@ from tests.clients.python.pools import wrapping_pool
 from tests.clients.python.programs import Program
 from tests.framework.cluster import Cluster
 
-Connect = Callable[[Program, Cluster], Any]
+type Connect = Callable[[Program, Cluster], Any]
 
 
 def follower(program: Program, cluster: Cluster) -> Any:

@@ -21,7 +21,7 @@ pytestmark = pytest.mark.nightly
 EXAMPLES = ROOT / "examples"
 PROGRAMS, ROUNDS = 3, 5
 
-Command = Callable[[int, Sequence[str]], list[str]]
+type Command = Callable[[int, Sequence[str]], list[str]]
 
 
 @functools.cache

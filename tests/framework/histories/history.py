@@ -133,7 +133,7 @@ class Command:
         return []
 
 
-State = dict[str, Hold]
+type State = dict[str, Hold]
 """The hold of each held key."""
 
 

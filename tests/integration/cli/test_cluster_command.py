@@ -139,7 +139,7 @@ def is_running(pid: int) -> bool:
         return False
 
 
-MakeCluster = Callable[..., ClusterCommand]
+type MakeCluster = Callable[..., ClusterCommand]
 
 
 @pytest.fixture

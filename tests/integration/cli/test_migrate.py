@@ -55,8 +55,8 @@ class Result(NamedTuple):
     output: str
 
 
-Pair = tuple[Client, Client]
-StartRedis = Callable[..., Client]
+type Pair = tuple[Client, Client]
+type StartRedis = Callable[..., Client]
 
 
 def url(port: int) -> str:

@@ -13,9 +13,9 @@ from tests.framework.redis_process import RedisServer
 from tests.framework.waiting import eventually
 from tests.framework.wire import Wire, by_field
 
-Description = dict[str, object]
-Describe = Callable[[int], Description]
-StartRedis = Callable[..., RedisServer]
+type Description = dict[str, object]
+type Describe = Callable[[int], Description]
+type StartRedis = Callable[..., RedisServer]
 
 
 def call(port: int, *words: object) -> Any:

@@ -23,7 +23,7 @@ from tests.framework.wire import (
 
 PASSWORD = "open sesame"
 
-Check = Callable[[Any], None]
+type Check = Callable[[Any], None]
 
 
 # --- reply checks ---------------------------------------------------------------------------------

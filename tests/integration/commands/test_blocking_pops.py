@@ -11,7 +11,7 @@ from tests.framework.cluster import Cluster, ClusterNode
 from tests.framework.waiting import eventually
 from tests.framework.wire import ConnectionClosed, Wire
 
-Wait = Callable[..., Wire]
+type Wait = Callable[..., Wire]
 
 
 def blocked(node: ClusterNode) -> int:

@@ -20,7 +20,7 @@ from tests.framework.wire import ConnectionClosed, Push, Wire
 
 each_protocol = pytest.mark.parametrize("protocol", [2, 3])
 
-Line = dict[str, str]
+type Line = dict[str, str]
 
 
 def read_line(text: bytes) -> Line:

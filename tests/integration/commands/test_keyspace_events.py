@@ -44,7 +44,7 @@ COMMANDS = """
     MULTI & SET n 1 & LPOP l 2 & EXEC
 """
 """Each runs on the keys of FIXTURE. `<s>` and `<h>` are the payloads of those keys."""
-Events = list[tuple[str, str]]
+type Events = list[tuple[str, str]]
 
 
 @pytest.fixture

@@ -11,7 +11,7 @@ import pytest
 from tests.framework.process import ServerProcess
 from tests.framework.wire import ErrorReply, Map, Wire, by_field, command
 
-Words = tuple[object, ...]
+type Words = tuple[object, ...]
 
 
 def statuses(replies: list[Any]) -> list[Any]:

@@ -19,7 +19,7 @@ from tests.framework.wire import ErrorReply
 from tests.unit.server.peers.nodes import nodes
 from tests.unit.server.peers.tls_nodes import TlsNode, rejection
 
-MakeTlsCluster = Callable[[], Cluster]
+type MakeTlsCluster = Callable[[], Cluster]
 
 
 @pytest.fixture

@@ -12,7 +12,7 @@ from tests.framework.wire import Wire
 LONG_NAME = "red-" + "n" * 100
 """Holds and waiters record only the start of this name."""
 PATTERNS = {"red": "~red:*", "red-next": "~red:*", LONG_NAME: "~red:*", "blue": "~blue:*"}
-LogIn = Callable[[str], Wire]
+type LogIn = Callable[[str], Wire]
 
 
 @pytest.fixture

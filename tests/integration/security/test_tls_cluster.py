@@ -41,7 +41,7 @@ def with_tls(cluster: Cluster, tls_ports: dict[str, int]) -> Cluster:
     return cluster
 
 
-Connect = Callable[[int], redis.Redis]
+type Connect = Callable[[int], redis.Redis]
 
 
 @pytest.fixture

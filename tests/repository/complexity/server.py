@@ -4,13 +4,13 @@ import re
 import shlex
 import time
 from collections.abc import Iterable
-from typing import Any, TypeAlias
+from typing import Any
 
 from resplock.operations import Operation
 from resplock.state.table import LockTable
 from tests.unit.server.fakes import FakeServer, array
 
-Words: TypeAlias = list[bytes]
+type Words = list[bytes]
 
 _ERROR = re.compile(rb"(?:^|\r\n)(-[A-Z]+ [^\r]*)")
 _RANGE = re.compile(r"(.*)\[(\d+)\.\.(\d+)\](.*)")

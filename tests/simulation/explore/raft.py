@@ -38,7 +38,7 @@ ASSUMPTIONS = frozenset({"entries reported", "term reported", "no old leader"})
 _LINKS = tuple(permutations(range(3), 2))
 _ROUND_TRIPS_MAX = 8
 
-Step = tuple[Any, ...]
+type Step = tuple[Any, ...]
 """The name of a method of `_Run`, and the positions in `IDS` of the nodes that it takes."""
 
 

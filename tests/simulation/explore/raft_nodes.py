@@ -22,7 +22,7 @@ from tests.unit.raft.memory import MemoryLog
 
 IDS = (NodeId("n1"), NodeId("n2"), NodeId("n3"))
 
-Log = tuple[tuple[int, bytes], ...]
+type Log = tuple[tuple[int, bytes], ...]
 """The term and the payload of each entry."""
 
 

@@ -46,7 +46,7 @@ class Browser:
         return response
 
 
-Open = Callable[..., Any]
+type Open = Callable[..., Any]
 
 
 @asynccontextmanager

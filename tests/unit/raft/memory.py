@@ -7,7 +7,7 @@ from resplock.raft.log import entry_bytes
 from resplock.raft.ready import Ready
 from resplock.types import Index, Term
 
-_Image = tuple[HardState, tuple[Entry, ...]]
+type _Image = tuple[HardState, tuple[Entry, ...]]
 
 
 class MemoryLog:

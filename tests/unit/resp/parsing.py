@@ -6,7 +6,7 @@ from resplock import limits
 from resplock.errors import ProtocolError
 from resplock.resp.parser import Parser
 
-Commands = list[list[bytes]]
+type Commands = list[list[bytes]]
 
 
 def take_all(parser: Parser, given: Commands, limit: int = limits.PIPELINE_DEPTH_MAX) -> str | None:

@@ -181,7 +181,7 @@ def test_inline_whitespace_parses_as_in_redis(redis: Redis, text: bytes) -> None
 
 # --- the differences -----------------------------------------------------------------------------
 
-Outcome = tuple[Commands, str | None]
+type Outcome = tuple[Commands, str | None]
 
 
 @pytest.mark.parametrize(

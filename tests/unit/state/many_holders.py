@@ -130,8 +130,8 @@ def ordered(count: int, order: str) -> list[int]:
     return numbers[::-1] if order == "newest" else numbers
 
 
-Work = Callable[[], object]
-Workload = Callable[[Run, int], Work]
+type Work = Callable[[], object]
+type Workload = Callable[[Run, int], Work]
 """Prepares a table with a number of holders or waiters, and returns work that concerns each of them once."""
 
 

@@ -86,7 +86,7 @@ SOME = Rejected("")
 """Any refusal. The model does not compute its text."""
 FOREVER = 1 << 62
 
-Edge = tuple[bytes, LockName, bytes]
+type Edge = tuple[bytes, LockName, bytes]
 """(owner, lock, other owner): the first waits for the other one at this lock."""
 
 
@@ -221,7 +221,7 @@ class Others:
     """When waits for items do."""
 
 
-RequestKey = tuple[bytes, bytes, tuple[LockName, ...]]
+type RequestKey = tuple[bytes, bytes, tuple[LockName, ...]]
 """An owner, a REQUEST ID and the keys of its command."""
 
 

@@ -6,7 +6,7 @@ what those of the lock libraries do, by their source.
 
 from collections.abc import Callable, Sequence
 from decimal import Decimal, InvalidOperation
-from typing import TYPE_CHECKING, TypeAlias
+from typing import TYPE_CHECKING
 
 from msgspec.structs import astuple
 
@@ -80,7 +80,7 @@ StringOperation = (
     | Exec
     | LoggedQuery
 )
-Value: TypeAlias = int | bytes | None
+type Value = int | bytes | None
 
 
 class WrongTypeError(Exception):

@@ -17,7 +17,7 @@ from tests.framework.proxy import Fault, Rule
 HEARTBEAT_S = 2.5
 """Long enough for the heartbeat of an idle wait connection."""
 
-Play = Callable[[Story], None]
+type Play = Callable[[Story], None]
 
 
 class Scenario(NamedTuple):

@@ -181,7 +181,7 @@ def token(server: ServerProcess) -> Callable[[str], Any]:
 
 # --- results -------------------------------------------------------------------------------------
 
-Probe = Callable[[], None]
+type Probe = Callable[[], None]
 
 
 def plain_body(probe: Probe) -> None:

@@ -35,7 +35,7 @@ CANCEL = "LOCK.CANCEL lock me REQUEST"
 RENEW = f"LOCK.RENEW lock me VERSION {VERSION} TTL 30000"
 
 
-Attempt = Callable[..., tuple[FakeRuntime, bool]]
+type Attempt = Callable[..., tuple[FakeRuntime, bool]]
 
 
 def attempt(*answers: Any, **options: Any) -> tuple[FakeRuntime, bool]:

@@ -163,7 +163,7 @@ def listeners(server: ServerProcess, name: str) -> dict[bytes, bytes]:
     }
 
 
-Connections = Callable[[], dict[bytes, bytes]]
+type Connections = Callable[[], dict[bytes, bytes]]
 
 
 def as_word(name: str) -> str:

@@ -161,7 +161,7 @@ class Running:
         return self.process.returncode, output, errors
 
 
-Start = Callable[..., Running]
+type Start = Callable[..., Running]
 
 
 @pytest.fixture

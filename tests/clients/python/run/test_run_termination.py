@@ -16,8 +16,8 @@ from tests.framework.waiting import eventually
 
 pytestmark = [pytest.mark.e2e, pytest.mark.skipif(sys.platform != "linux", reason="reads /proc")]
 
-Start = Callable[..., tuple[Job, int]]
-Words = tuple[str, ...]
+type Start = Callable[..., tuple[Job, int]]
+type Words = tuple[str, ...]
 
 PYTHON = (sys.executable, "-I", "-S", "-c")
 WORKER_CODE = """

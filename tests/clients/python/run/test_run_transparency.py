@@ -30,8 +30,8 @@ from tests.framework.wire import by_field
 
 pytestmark = [pytest.mark.e2e, pytest.mark.skipif(sys.platform != "linux", reason="reads /proc")]
 
-Start = Callable[..., Job]
-Words = tuple[str, ...]
+type Start = Callable[..., Job]
+type Words = tuple[str, ...]
 
 PYTHON = (sys.executable, "-I", "-S", "-c")
 REPORTER_CODE = """

@@ -32,7 +32,7 @@ pytestmark = pytest.mark.e2e
 TTL_S = 6.0
 """Longer than a failover with the slowest client takes."""
 
-End = Callable[[ClusterNode], object]
+type End = Callable[[ClusterNode], object]
 
 
 async def until_renewed(witness: ClusterNode, name: str) -> None:

@@ -247,7 +247,7 @@ class _Writer:
         self.request(next((each for each in self.requests if crc32(each) == crc), b""))
 
 
-_Write = Callable[[_Writer, Any], None]
+type _Write = Callable[[_Writer, Any], None]
 _WRITERS: dict[str, _Write] = {
     **dict.fromkeys(_DEADLINES, _Writer.deadline),
     **dict.fromkeys(("version", "restored_version"), _Writer.token),

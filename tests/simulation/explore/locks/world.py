@@ -35,7 +35,7 @@ from tests.simulation.explore.locks.steps import Action, Fate, Script, Step
 BACKLOGS_MAX = 2
 """With this many backlogs, clients cause no further faults."""
 REENTRIES_MAX = 2
-Words = tuple[str, ...]
+type Words = tuple[str, ...]
 
 
 class Message(NamedTuple):

@@ -20,7 +20,7 @@ from resplock.cli.common.target import Target
 from resplock.cli.dev_certificates import make_certificates
 
 ADMIN, LOCK, CONSOLE = connection_options, lock_connection_options, console_connection_options
-Decorator = Callable[..., Any]
+type Decorator = Callable[..., Any]
 
 
 def resolve(options: Decorator, line: str) -> list[Target]:

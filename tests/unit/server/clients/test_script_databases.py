@@ -12,7 +12,7 @@ from tests.framework.redis_process import RedisProcess
 from tests.framework.replies import parse_replies
 from tests.unit.server.fakes import FakeClient, FakeServer, array, ask
 
-Commands = Sequence[str | Sequence[str]]
+type Commands = Sequence[str | Sequence[str]]
 
 ACQUIRE = "redis.pcall('SELECT', 0) return redis.call('SET', KEYS[1], ARGV[1], 'NX')"
 PCALL = "return redis.pcall(unpack(ARGV))"

@@ -21,7 +21,7 @@ from resplock.state.table import LockTable
 EPOCH = (unix_ms() // DAY_MS - 5) * DAY_MS
 """The Unix time at which the fake clock starts: midnight, recent enough for the default retention."""
 
-Reply = dict[str, Any]
+type Reply = dict[str, Any]
 
 
 def bind(command: str | Sequence[bytes]) -> Any:
@@ -117,7 +117,7 @@ class Replica:
         return pick((await self.ask(**filters))["holds"], *fields)[::-1]
 
 
-MakeReplica = Callable[..., Replica]
+type MakeReplica = Callable[..., Replica]
 
 
 async def ask(replicas: Sequence[Replica], kind: Any = "holds", **filters: Any) -> Reply:

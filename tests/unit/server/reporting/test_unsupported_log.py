@@ -16,7 +16,7 @@ from resplock.state.components import collections
 from resplock.state.redis import elements, hashes, random_elements, sets, sorting
 from tests.unit.server.fakes import FakeServer, ask
 
-Lines = list[Any]
+type Lines = list[Any]
 
 
 @pytest.fixture

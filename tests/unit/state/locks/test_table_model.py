@@ -108,7 +108,7 @@ entries = st.lists(
     ),
     max_size=25,
 )
-Entries = list[tuple[int, list[Operation]]]
+type Entries = list[tuple[int, list[Operation]]]
 
 
 @pytest.mark.standard

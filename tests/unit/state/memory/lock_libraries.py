@@ -13,7 +13,7 @@ from tests.simulation.sim.workloads import library_scripts as sim
 from tests.unit.script import lock_scripts
 from tests.unit.state.redis.scripts import library_sources
 
-Command = tuple[Any, ...]
+type Command = tuple[Any, ...]
 
 
 class Library(NamedTuple):

@@ -12,7 +12,7 @@ from tests.unit.state.memory.exhaustion import RESERVE, CommandReplica, limit_to
 from tests.unit.state.memory.lock_libraries import LIBRARIES, eval_command
 
 JOBS = 4_000
-Flood = Callable[[int, str], Any]
+type Flood = Callable[[int, str], Any]
 """Returns the command for a job's number and a result."""
 HALF, THREE_QUARTERS = RESERVE // 2, RESERVE * 3 // 4
 

@@ -12,7 +12,7 @@ from resplock.types import LockName, NodeId, lock_name
 from tests.unit.state.transactions import Run
 
 MIB = 1 << 20
-Flood = Callable[[Run, range], None]
+type Flood = Callable[[Run, range], None]
 
 
 def long_key(number: int) -> LockName:

@@ -14,7 +14,7 @@ from redis import CredentialProvider, exceptions
 import resplock
 from tests.clients.conformance.drivers.python import resolver
 
-Request = dict[str, Any]
+type Request = dict[str, Any]
 
 _DURATIONS = {
     "ttl_ms": "ttl",

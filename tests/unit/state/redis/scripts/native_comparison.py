@@ -38,7 +38,7 @@ SCRIPTS = [source.encode() for source in [*(source for source, _ in STRING_LOCKS
 
 TTLS = [b" 7 ", b"0x10", b"1e2", b"1.5", b"0", b"-3", b"x", b"", b"inf", b"9" * 19]
 NAMES = [(), (OTHER,), (K, OTHER)]
-Steps = list[tuple[int, list[Operation]]]
+type Steps = list[tuple[int, list[Operation]]]
 
 
 def string_steps(seed: int) -> Steps:
