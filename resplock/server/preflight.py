@@ -24,6 +24,7 @@ from resplock.server.clients.access_control.access import DEFAULT_USER
 from resplock.server.clients.access_control.auth import requirepass_warning
 from resplock.server.clients.ports import bind_ports
 from resplock.server.clients.users_file import load_users_file
+from resplock.server.clocks import unix_ms
 from resplock.server.disk import datadir
 from resplock.server.disk.budget import DiskBudget, format_size, reserve_bytes, size_warnings
 from resplock.server.disk.file_contents import ClusterFile
@@ -256,14 +257,14 @@ async def _probe(peers: Peers, id: str, address: str) -> tuple[PreflightResult, 
     """Probe a node, and compare its clock with this machine's."""
     subject = id if id == address else f"{id} at {address}"
     host, port = split_host(address)
-    own_hello = hello(peers.identity, ConnectionKind.PROBE)
+    own_hello = hello(peers.identity, ConnectionKind.PROBE, unix_ms=unix_ms())
     try:
         reply = await peers.probe(host, port, None if id == address else id)
     except Unreachable as error:
         if isinstance(error, HandshakeRejected) and error.rejection.code == RejectionCode.PASSWORD:
             return PreflightResult(subject, str(error), is_problem=True), None
         return PreflightResult(subject, f"unreachable: {error}"), None
-    ahead_ms = clock_skew_ms(own_hello, reply)
+    ahead_ms = clock_skew_ms(own_hello, reply, unix_ms())
     if abs(ahead_ms) < limits.CLOCK_SKEW_WARNING_MS:
         return PreflightResult(subject, "reachable"), reply
     direction = "ahead of" if ahead_ms > 0 else "behind"

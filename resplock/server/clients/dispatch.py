@@ -37,7 +37,7 @@ from resplock.server.clients.messaging.pubsub import PubSub
 from resplock.server.clients.slow_queue import SlowQueue
 from resplock.server.engine import Engine
 from resplock.server.reporting import audit
-from resplock.server.reporting.audit import AUDITED
+from resplock.server.reporting.audited_commands import AUDITED
 
 type LocalHandler = Callable[[Connection, LocalCall], Any]
 """Runs a node-local command. Returns the reply value, NO_REPLY or REPLIES_LATER; raises CommandError."""

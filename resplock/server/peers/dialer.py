@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING
 from resplock import limits
 from resplock.cluster.addresses import split_host
 from resplock.raft.entries import Member
-from resplock.server.clocks import now_ms
+from resplock.server.clocks import now_ms, unix_ms
 from resplock.server.peers import handshake
 from resplock.server.peers.handshake import (
     ConnectionKind,
@@ -241,7 +241,7 @@ async def _dial(
     if peer_hello.server.id != member.id:
         stream.abort("a different node replied")
         raise Unreachable(f"{peer_hello.server.id} replied instead of {member.id}")
-    ahead_ms = handshake.clock_skew_ms(hello, peer_hello)
+    ahead_ms = handshake.clock_skew_ms(hello, peer_hello, unix_ms())
     if abs(ahead_ms) >= limits.CLOCK_SKEW_WARNING_MS:
         peers.warnings.warn_peer(
             "clock skew with a peer detected: synchronize the clocks, for example with chrony",

@@ -26,6 +26,7 @@ from resplock.raft import messages
 from resplock.raft.entries import Member
 from resplock.raft.log_reports import LogReport
 from resplock.raft.messages import Message
+from resplock.server.clocks import unix_ms
 from resplock.server.peers import handshake
 from resplock.server.peers.dialer import Dialer
 from resplock.server.peers.framing import prefix
@@ -392,7 +393,7 @@ class Peers:
         """Return this node's current handshake message."""
         log = self.events.log_report() if self.is_open else None
         return handshake.hello(
-            self.identity, kind, meant_for, session, log, self.security.keyring.is_closed
+            self.identity, kind, meant_for, session, log, self.security.keyring.is_closed, unix_ms()
         )
 
     def link(self, id: NodeId) -> Link:

@@ -15,4 +15,5 @@ I/O layer.
     unsupported_log     logs unsupported commands and scripts
     acl_log             ACL LOG
     audit               audit log of administrative commands and failed logins
+    audited_commands    the commands that it records
 """

@@ -4,7 +4,7 @@ I/O layer; it only logs. Audit lines are written at every log level. They contai
 and the command, with passwords redacted.
 """
 
-from typing import Final, Protocol
+from typing import Protocol
 
 import structlog
 
@@ -15,23 +15,6 @@ from resplock.server.reporting.logs import AUDIT
 from resplock.server.reporting.slowlog import truncate_arguments
 
 logger = structlog.get_logger()
-
-AUDITED: Final = frozenset(
-    {
-        *(
-            "ACL DELUSER",
-            "ACL SETUSER",
-            "CONFIG SET",
-            "FLUSHALL",
-            "FLUSHDB",
-            "LOCK.BREAK",
-            "SHUTDOWN",
-        ),
-        *("RAFT.ADD", "RAFT.REMOVE", "RAFT.SNAPSHOT", "RAFT.TRANSFER", "RAFT.UPGRADE"),
-        *("RAFT.COMPARE", "RAFT.SKIP"),
-    }
-)
-"""The commands that are recorded in the audit log."""
 
 
 class Caller(Protocol):

@@ -1,4 +1,4 @@
-"""The state that a client sets with commands such as SELECT, MULTI and CLIENT SETNAME. Pure data."""
+"""The state that a client sets with commands such as SELECT, MULTI and CLIENT SETNAME."""
 
 from typing import final
 

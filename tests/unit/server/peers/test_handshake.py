@@ -181,8 +181,7 @@ def test_handshake_matches_released_version_1_bytes() -> None:
     ],
 )
 def test_clock_skew_excludes_round_trip_time(
-    monkeypatch: pytest.MonkeyPatch, sent_ms: int, theirs_ms: int, received_ms: int, ahead_ms: int
+    sent_ms: int, theirs_ms: int, received_ms: int, ahead_ms: int
 ) -> None:
     mine, theirs = replace(HELLO, unix_ms=sent_ms), replace(HELLO, unix_ms=theirs_ms)
-    monkeypatch.setattr(handshake, "unix_ms", lambda: received_ms)
-    assert handshake.clock_skew_ms(mine, theirs) == ahead_ms
+    assert handshake.clock_skew_ms(mine, theirs, received_ms) == ahead_ms
