@@ -7,14 +7,12 @@ import sys
 import time
 from collections.abc import Callable, Mapping
 from contextlib import ExitStack
-from typing import TYPE_CHECKING, Any, override
+from typing import TYPE_CHECKING, Any, Self, override
 from urllib.parse import quote
 
 from resplock.testing.launcher import ClusterError, Launcher
 
 if TYPE_CHECKING:
-    from typing import Self
-
     import redis  # imported lazily, because the launcher imports this module but does not need redis-py
 
 __all__ = ["Cluster", "ClusterError", "Node"]
@@ -90,11 +88,11 @@ class Cluster:
         """The `redis://` URLs of all nodes."""
         return [node.url for node in self.nodes]
 
-    def client(self, **options: Any) -> redis.Redis:
+    def client(self, **options: Any) -> "redis.Redis":
         """Return a new client for the first node. `options` are passed to `redis.Redis`."""
         return self.nodes[0].client(**options)
 
-    def clients(self, **options: Any) -> list[redis.Redis]:
+    def clients(self, **options: Any) -> "list[redis.Redis]":
         """Return a new client for each node. `resplock.Lock` accepts this list, and fails over within it."""
         return [node.client(**options) for node in self.nodes]
 
@@ -192,7 +190,7 @@ class Node:
         credentials = f":{quote(self._password, safe='')}@" if self._password else ""
         return f"redis://{credentials}{self.host}:{self.port}"
 
-    def client(self, **options: Any) -> redis.Redis:
+    def client(self, **options: Any) -> "redis.Redis":
         """Return a new client, which is closed with the cluster. `options` are passed to `redis.Redis`."""
         client = self._new_client(**options)
         self._cleanup.enter_context(client)
@@ -244,7 +242,7 @@ class Node:
             lambda: self._launcher.exit_status(self.id) is not None, f"{self.id} to exit", [self]
         )
 
-    def _new_client(self, **options: Any) -> redis.Redis:
+    def _new_client(self, **options: Any) -> "redis.Redis":
         import redis
 
         options.setdefault("password", self._password or None)
