@@ -16,6 +16,7 @@ COMMITS = {
     "0.9.0": "6df00fc5",
     "0.10.0": "f226067a",
     "0.11.0": "3705530b",
+    "0.12.0": "e1f5d229",
 }
 """The commit of each release, oldest first."""
 LEVELS = {
@@ -29,6 +30,7 @@ LEVELS = {
     "0.9.0": 19,
     "0.10.0": 20,
     "0.11.0": 20,
+    "0.12.0": 21,
 }
 """The feature level of each release. A release that changes no rule shares the level of the one before."""
 PREVIOUS = list(COMMITS)[-1]

@@ -60,7 +60,7 @@ class _Batch(NamedTuple):
     first: int
     stamp_ms: int
     operations: list[ops.Operation]
-    sender: bytes
+    connection: int
 
 
 class LogBuilder:
@@ -76,8 +76,7 @@ class LogBuilder:
     def send(self, *commands: Command, connection: int = 1) -> None:
         """Append one entry. Connection 0 stands for a node's own operations."""
         bound = [bind(each, connection) for each in commands]
-        packed = sender(connection) if connection else b""
-        self._batches.append(_Batch(self.index, self.now_ms, bound, packed))
+        self._batches.append(_Batch(self.index, self.now_ms, bound, connection))
         self.index += len(commands) or 1
 
     def transaction(self, *commands: Command, connection: int = 1) -> None:
@@ -103,10 +102,11 @@ class LogBuilder:
         """Return the log for a release, without the commands that its leader would reject."""
         former_level = levels.highest_known_up_to(newest_level - 1) or newest_level
         entries = []
-        for first, stamp_ms, operations, packed in self._batches:
+        for first, stamp_ms, operations, connection in self._batches:
             level = former_level if first < self._upgrade_index else newest_level
             admitted = [each for each in operations if can_be_logged(each, level)]
             has_senders = admitted and level >= levels.RELEASE_0_4
+            packed = sender(connection, level) if connection else b""
             senders = ops.Senders((packed,) * len(admitted)) if has_senders else None
             entries.append(Entry(level, first, stamp_ms, ops.encode_batch(admitted, senders)))
         return Log(entries, self.limits)

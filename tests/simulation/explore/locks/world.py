@@ -75,7 +75,7 @@ def client_id(connection: int) -> ops.ClientId:
 
 
 @cache
-def sender(connection: int, level: int = levels.FLOOR) -> bytes:
+def sender(connection: int, level: int) -> bytes:
     """Return a connection's sender. Once senders have tags, all connections share one address and port."""
     if level >= levels.RELEASE_0_12:
         return ops.pack_sender(b"default", b"", "client:1", client_id(connection))
