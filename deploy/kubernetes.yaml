@@ -165,7 +165,6 @@ spec:
             - { name: RESPLOCK_AUTO_JOIN, value: "true" }
             - { name: RESPLOCK_AUTO_REMOVE, value: "true" }
             - { name: RESPLOCK_STOP_WAIT, value: "86400" }
-            - { name: RESPLOCK_INITIAL_TOKEN, value: clock } # not the default of a 0.11.0 image
             - { name: RESPLOCK_METRICS_PORT, value: "9379" }
             # The default maxmemory follows this size and the memory limit; see docs/kubernetes.md#sizing.
             - { name: RESPLOCK_DISK_SIZE, value: 972mb }

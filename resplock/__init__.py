@@ -69,7 +69,7 @@ if TYPE_CHECKING:
         locked,
     )
 
-__version__ = "0.12.0"
+__version__ = "0.13.0"
 __all__ = [
     "AsyncElection",
     "AsyncLock",

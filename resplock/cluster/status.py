@@ -173,8 +173,7 @@ class ClusterStatus:
     @property
     def peer_port_warning(self) -> str:
         """Why the password does not protect some node's peer port; otherwise empty."""
-        # 0.11.0 lacks the field. Its peers report it.
-        warnings = (status.get("peer_port_warning") for status in self._up)
+        warnings = (status["peer_port_warning"] for status in self._up)
         return next(filter(None, warnings), "")
 
     @property

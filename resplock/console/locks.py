@@ -213,7 +213,7 @@ async def get_lock(client: Client, key: bytes) -> Lock | None:
 
 
 async def break_terms(client: Client, key: bytes) -> BreakTerms | None:
-    """Return what breaking a lock would do; None if the user may not ask, or the node is too old to tell."""
+    """Return what breaking a lock would do; None if the user may not ask, or the node has no valid state."""
     try:
         reply = await client.execute("LOCK.HISTORY", "KEY", key, "COUNT", 1)
     except Rejected:

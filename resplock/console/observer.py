@@ -32,7 +32,7 @@ _SAMPLE_EVERY_S = 2.0
 _RETRY_DENIED_EVERY = 15
 """The number of samples after which denied commands are tried again."""
 _SEARCH_EVERY_S = 2.0
-_OLDEST_RELEASE = (0, 11)
+_OLDEST_RELEASE = (0, 12)
 _PAGE_OPEN_S = 10.0
 """How long a page counts as open after its last request."""
 _OVERLAP_NOTICE_MS = 86_400_000

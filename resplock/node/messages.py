@@ -278,10 +278,7 @@ class SyncLatency(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=25
 
 
 class RenewLease(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=26):
-    """Asks the leader of `term` to renew the sender's connection lease.
-
-    Only for nodes that support level RELEASE_0_10.
-    """
+    """Asks the leader of `term` to renew the sender's connection lease."""
 
     term: Natural
     requested_ms: Natural

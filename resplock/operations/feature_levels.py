@@ -3,11 +3,11 @@
 Pure. A node of an older release crashes on an unknown type, and silently ignores an unknown field, so its
 state would diverge. Each addition therefore declares its level where it is defined:
 
-    @Since(levels.RELEASE_0_12, "LOCK.EXAMPLE")
+    @Since(levels.RELEASE_0_13, "LOCK.EXAMPLE")
     class Example(msgspec.Struct, ...):
 
     class Cancel(msgspec.Struct, ...):
-        option: Annotated[bytes, Since(levels.RELEASE_0_12, "LOCK.CANCEL with OPTION")] = b""
+        option: Annotated[bytes, Since(levels.RELEASE_0_13, "LOCK.CANCEL with OPTION")] = b""
 
 A request needs the highest level of its type, of its fields that differ from their defaults, and of the
 structs nested in it. `resplock.node.cluster.admission` keeps it out of the log until the cluster has that

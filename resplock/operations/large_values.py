@@ -1,23 +1,17 @@
-"""Large values: those over limits.ARGUMENT_BYTES_MAX, which need feature level RELEASE_0_12.
+"""Large values: those over limits.ARGUMENT_BYTES_MAX.
 
-Pure. An older release would store such a value, but its scripts could not read it, and one write could use
-up the memory that it reserves for releases.
+Pure. A write of one counts as data at the memory limit, whatever its command; see `state.large_writes`.
 """
 
 from collections.abc import Sequence
-from typing import Final
 
-from resplock import levels
 from resplock.limits import ARGUMENT_BYTES_MAX
-from resplock.operations.feature_levels import Since
 from resplock.operations.hashes import HSet
 from resplock.operations.lists import LInsert, ListPush, LRem, LSet
 from resplock.operations.pubsub import Publish
 from resplock.operations.scripts import Eval, FCall
 from resplock.operations.strings import DelEx, MSet, SetIf, SetString
 from resplock.operations.transactions import Exec
-
-LARGE_VALUES: Final = Since(levels.RELEASE_0_12, f"a value over {ARGUMENT_BYTES_MAX} bytes")
 
 
 def has_large_value(operation: object) -> bool:

@@ -5,9 +5,9 @@ and so can get every permission. With `--tls-cluster yes`, certificates replace 
 
 | A node that has an administrator's password closes its peer port when | Decided by |
 | --- | --- |
-| it founds a cluster in which no founder runs a release without keys | `PeerTls.enter_cluster` |
+| it founds a cluster | `PeerTls.enter_cluster` |
 | an authenticated peer reports that its own port is closed | `PeerTls.dial`, `Peers._adopt_cluster` |
-| the rollback period is over, and every member has authenticated | `PeerProtection` |
+| every member has authenticated | `PeerProtection` |
 
 A port reopens only if clients need no password to be administrators, and `may_be_open`.
 """
@@ -21,7 +21,7 @@ from pathlib import Path
 
 import structlog
 
-from resplock import levels, limits
+from resplock import limits
 from resplock.acl.permissions import Permissions
 from resplock.cluster.addresses import is_loopback
 from resplock.config import Settings
@@ -122,14 +122,12 @@ def check_protected(settings: Settings, cluster: ClusterFile, keyring: Keyring) 
 def describe_risk(
     settings: Settings,
     keyring: Keyring,
-    level: int,
     lacking: Sequence[str],
     *,
     needs_protection: bool,
 ) -> str:
     """Return why the peer port is open, or admits no new node. Empty if there is nothing to report.
 
-    level: the cluster's feature level.
     lacking: the members that have not authenticated.
     needs_protection: whether an open port is a risk even without an administrator's password.
     """
@@ -143,11 +141,6 @@ def describe_risk(
         if needs_protection:
             return f"{_OPEN}: no administrator's password is known; {_ADD_ADMINISTRATOR}"
         return ""
-    if level < levels.RELEASE_0_12:
-        return (
-            f"{_OPEN}: nodes can still be rolled back to a release that cannot authenticate; upgrade all "
-            "nodes, then call RAFT.UPGRADE"
-        )
     return (
         f"{_OPEN}: {', '.join(lacking) or 'a member'} has not authenticated; start all members with the "
         "same password, or remove those that are gone"
@@ -242,12 +235,10 @@ class PeerProtection:
             keyring.reopen()
 
     async def _close_if_safe(self) -> None:
-        """Close the port if that locks no member out, and no member can return to a release without keys."""
+        """Close the port if that locks no member out."""
         keyring, others = self._keyring, self._others
-        if (
-            keyring.is_closed
-            or not (keyring.may_close and keyring.password_keys and self._knows_users)
-            or self._node.table.feature_level < levels.RELEASE_0_12
+        if keyring.is_closed or not (
+            keyring.may_close and keyring.password_keys and self._knows_users
         ):
             self._lacking = []
             return
@@ -263,7 +254,6 @@ class PeerProtection:
         risk = describe_risk(
             context.settings,
             self._keyring,
-            self._node.table.feature_level,
             self._lacking,
             needs_protection=not (
                 context.clients.auth.allows_anonymous and may_be_open(context.settings)

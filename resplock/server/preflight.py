@@ -178,14 +178,13 @@ def _check_disk_space(settings: Settings) -> PreflightResult:
 
 def _peer_port_risk(settings: Settings, keyring: Keyring) -> str:
     """Return why the peer port is open, or will be. Raises StorageError."""
-    identity, cluster = IDENTITY.read(settings.data_dir), _read_cluster(settings)
+    cluster = _read_cluster(settings)
     if keyring.password_keys and not cluster.cluster_id:
         return ""  # the port closes when the node enters its cluster
     has_users = USERS.read(settings.data_dir) is not None
     is_exposed = peer_protection.is_exposed(settings, cluster)
-    level = identity.newest_level if identity else 0
     return peer_protection.describe_risk(
-        settings, keyring, level, (), needs_protection=has_users or is_exposed
+        settings, keyring, (), needs_protection=has_users or is_exposed
     )
 
 

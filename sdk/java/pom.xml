@@ -4,7 +4,7 @@
 
   <groupId>resplock</groupId>
   <artifactId>resplock</artifactId>
-  <version>0.12.0</version>
+  <version>0.13.0</version>
   <name>resplock</name>
   <description>Distributed locks with fencing tokens, renewal, loss notification and failover</description>
   <licenses>

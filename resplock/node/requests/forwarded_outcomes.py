@@ -1,8 +1,7 @@
 """Determines the outcomes of forwarded commands from the local log, in case the leader does not reply.
 
-Pure. From feature level RELEASE_0_3 on, each entry lists the forwarded batches that it contains
-(`origins_of`), and a node recognizes its own when it applies the entry. The outcome of a batch is final once
-either of these happens:
+Pure. Each entry lists the forwarded batches that it contains (`origins_of`), and a node recognizes its own
+when it applies the entry. The outcome of a batch is final once either of these happens:
 
 - This node applies an entry of a later term. A leader proposes forwarded commands only in the term given in
   their message.

@@ -17,11 +17,10 @@ from resplock.errors import CommandError
 from resplock.node.batches import Client, Replies
 from resplock.node.requests.query_window import QueryWindow
 from resplock.node.submissions import source_of
-from resplock.operations import HGet, Query, Result, Values, keys_read_by
+from resplock.operations import Query, Result, keys_read_by
 from resplock.raft.core import RaftCore
 from resplock.raft.ready import ReadState
 from resplock.state import queries
-from resplock.state.redis.hashes import hmget_error
 from resplock.state.table import LockTable
 from resplock.types import LockName, TimestampMs
 
@@ -174,13 +173,9 @@ class Reads:
 def evaluate(table: LockTable, query: Query, stamp_ms: TimestampMs) -> Result:
     """Evaluate a query on the applied state. Return a `CommandError` instead of raising it."""
     try:
-        answer = queries.evaluate(table, query, stamp_ms)
+        return queries.evaluate(table, query, stamp_ms)
     except CommandError as error:
         return error
-    # The state machine limits this reply only from feature level RELEASE_0_12 on.
-    if type(query) is HGet and type(answer) is Values and (rejection := hmget_error(answer)):
-        return CommandError(rejection.text)
-    return answer
 
 
 def _is_overdue(table: LockTable, query: Query, stamp_ms: TimestampMs) -> bool:

@@ -23,7 +23,6 @@ from typing import Any, Final, cast, final, override
 
 import structlog
 
-from resplock import levels
 from resplock.errors import ProtocolError
 from resplock.limits import PUBSUB_BUFFER_BYTES_MAX
 from resplock.node.submissions import Submission
@@ -93,8 +92,6 @@ class Connection(asyncio.Protocol):
         self.created_ms = 0
         self.sender = b""
         """The client's packed user, name and address, which are recorded in its holds."""
-        self.is_sender_tagged = False
-        """Whether `sender` is unique to this connection, which needs feature level RELEASE_0_12."""
         self.session = Session()
         self.login = Login(registry.auth.default)
         self.input = Input()
@@ -483,10 +480,8 @@ class Connection(asyncio.Protocol):
         self.update_sender()
 
     def update_sender(self) -> None:
-        """Recompute `sender`, after a change of the user, the name or the feature level."""
-        node = self._engine.node
-        self.is_sender_tagged |= node.table.feature_level >= levels.RELEASE_0_12
-        client = node.client_id(self.attachment.serial) if self.is_sender_tagged else None
+        """Recompute `sender`, after a change of the user or the name."""
+        client = self._engine.node.client_id(self.attachment.serial)
         self.sender = pack_sender(self.user_name, self.session.name, self.address, client)
 
     # --- views -----------------------------------------------------------------------------------

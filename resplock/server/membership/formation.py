@@ -32,9 +32,7 @@ _CLOCK_SUFFIX = "-clock"
 ID before it can lead, whatever its own settings are.
 """
 _LEVEL_PART = re.compile(r"-level([0-9]+)")
-"""Follows the digest in the ID of a cluster whose founders all supported a level above 20. A founder with
-level 20 computes no such part, so the others must omit it too.
-"""
+"""Follows the digest in a cluster's ID, unless one of its founders ran a release before 0.12.0."""
 
 type Replies = Mapping[str, Hello | str]
 """The results of one round of probes, by node ID: each node's `Hello`, or the text of the error."""
@@ -72,9 +70,7 @@ def new_cluster(
     """
     initial = tuple(sorted(members, key=lambda member: member.id))
     names = "\n".join(f"{member.id}/{member.uuid}" for member in initial)
-    id = hashlib.sha256(names.encode()).hexdigest()[:32]
-    if level > levels.RELEASE_0_10:
-        id += f"-level{level}"
+    id = hashlib.sha256(names.encode()).hexdigest()[:32] + f"-level{level}"
     return ClusterFile(id + (_CLOCK_SUFFIX if clock_tokens else ""), initial, me)
 
 
@@ -233,7 +229,7 @@ def _mismatch(
         own, other = ("clock", "one") if clock_tokens else ("one", "clock")
         return Obstacle(
             f"{node.id} has --initial-token {other}, and this node has {own}",
-            "restart the nodes that have 'one', the default before 0.12.0, with --initial-token clock",
+            "restart the nodes that have 'one' with --initial-token clock",
         )
     return None
 

@@ -9,7 +9,6 @@ from collections.abc import Callable
 import structlog
 from msgspec.structs import replace
 
-from resplock import levels
 from resplock.cluster.addresses import Address
 from resplock.config import Settings
 from resplock.errors import ConfigError, StorageError
@@ -17,7 +16,7 @@ from resplock.raft.entries import Member
 from resplock.server.disk.datadir import DataDirectory
 from resplock.server.disk.file_contents import ClusterFile
 from resplock.server.membership import bootstrap, peer_port
-from resplock.server.membership.formation import Obstacle, level_floor
+from resplock.server.membership.formation import Obstacle
 from resplock.server.peers import Identity, Peers
 from resplock.types import NodeId
 
@@ -105,10 +104,7 @@ class OwnIdentity:
             report_waiting,
         )
         if cluster.cluster_id and not self.cluster.cluster_id:
-            supports_keys = level_floor(cluster.cluster_id) >= levels.RELEASE_0_12
-            self._peers.security.enter_cluster(
-                all_have_keys=supports_keys and bool(cluster.initial)
-            )
+            self._peers.security.enter_cluster(is_founder=bool(cluster.initial))
         self.cluster = cluster
         self.current = replace(
             self.current, cluster_id=cluster.cluster_id, initial=cluster.initial, empty=False
@@ -119,7 +115,7 @@ class OwnIdentity:
         """Persist the ID of the cluster that has added this node."""
         self.persist_cluster(ClusterFile(cluster_id, (), self.current.member))
         self.current = replace(self.current, cluster_id=cluster_id)
-        self._peers.security.enter_cluster(all_have_keys=False)
+        self._peers.security.enter_cluster(is_founder=False)
 
     def persist_voter_count(self, voters: int) -> None:
         """Persist the number of voters, so that the next start knows whether the data is replicated."""

@@ -24,7 +24,7 @@ from functools import partial
 
 from msgspec.structs import replace
 
-from resplock import levels, limits
+from resplock import limits
 from resplock.cluster.addresses import split_host
 from resplock.config import TlsCluster
 from resplock.server.peers.handshake import (
@@ -67,13 +67,13 @@ class PeerTls:
             lambda: limits.PEER_PENDING_HANDSHAKES_MAX, self._failed
         )
 
-    def enter_cluster(self, *, all_have_keys: bool) -> None:
-        """all_have_keys: whether this node has founded the cluster with nodes that all support keys.
+    def enter_cluster(self, *, is_founder: bool) -> None:
+        """is_founder: whether this node is one of the cluster's initial members.
 
-        If it has a password, they have all authenticated, because a newcomer rejects their plaintext.
+        If it has a password, the others have all authenticated, because a newcomer rejects their plaintext.
         """
         self.is_newcomer = False
-        if all_have_keys:
+        if is_founder:
             self.keyring.close()
 
     # --- connecting ------------------------------------------------------------------------------
@@ -172,19 +172,10 @@ class PeerTls:
 
             stream.peer_key = public_key_of(stream.tls.getpeercert(binary_form=True) or b"")
             stream.certificate = None  # its names mean nothing
-        is_probe = peer_hello.kind is ConnectionKind.PROBE
         if stream.tls is None and self.is_newcomer and self.keyring.password_keys:
-            # Only a release without keys has a reason to use plaintext.
-            if peer_hello.level >= levels.RELEASE_0_12:
-                return NO_SHARED_PASSWORD
-            if not is_probe:
-                return Rejection(
-                    RejectionCode.PASSWORD,
-                    "a node with a password accepts a cluster of an earlier release only if its --join node "
-                    "was running when it started: restart the new node",
-                )
+            return NO_SHARED_PASSWORD
         rejection = self._distrust(stream)
-        if rejection is None and not is_probe:
+        if rejection is None and peer_hello.kind is not ConnectionKind.PROBE:
             self._streams = [each for each in self._streams if not each.close_reason] + [stream]
         return rejection
 

@@ -63,7 +63,7 @@ def _is_same(known: int, sender: bytes) -> bool:
     """Return whether `sender` is certain to be on the connection `known`."""
     if known == _UNKNOWN_CONNECTION:
         return False
-    # An open connection gets its tag once its node has applied the feature level, so `known` may predate it.
+    # In 0.12.0, an open connection gets its tag when the feature level rises, so `known` may predate it.
     return known == connection(sender) or known == connection(untagged_address_of(sender))
 
 

@@ -77,6 +77,7 @@ REJECTED = {
     "replicaCount: 5": "replicaCount",
     "tls: {enable: true}": "enable",
     "image: {tag: 0.10}": "tag",
+    "image: {tag: 0.11.0}": "0.12.0 or later",
     "spread: {zones: true}": "zones",
     "backup: {schedule: daily}": "schedule",
     "backup: {keep: 0}": "keep",

@@ -60,7 +60,8 @@ def test_drill_detects_reinstall_without_clock_tokens(release: Release, workload
     """The control. It must be the last test, because the store rejects all writes afterward."""
     release.site.run(
         "cp -rL deploy/helm/resplock broken; "
-        "sed -i /INITIAL_TOKEN/s/clock/one/ broken/templates/statefulset.yaml"
+        "sed -i '/RESPLOCK_AUTO_JOIN/{p;s/AUTO_JOIN/INITIAL_TOKEN/;s/true/one/}' "
+        "broken/templates/statefulset.yaml"
     )
     with (
         pytest.raises(AssertionError, match="the fencing token went from"),

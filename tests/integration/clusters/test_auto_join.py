@@ -312,7 +312,7 @@ def test_upgraded_cluster_scales_by_rolling_restarts_and_rolls_back(
         roll([n1, n2, n3], listed=3, voters=3, **released)
         assert site.status()["version"] == PREVIOUS.encode()
         assert site.call(n2, "LOCK.CHECK", "held", token) == 1
-        assert site.acquire(n3, "next") < CLOCK_TOKEN_MIN
+        assert site.acquire(n3, "next") > token
 
         roll([n1], listed=4, voters=3)
         n4.spawn()  # with its old volume

@@ -32,14 +32,6 @@ def test_founders_of_two_releases_form_one_cluster_at_older_level(make_cluster, 
     cluster = make_cluster(3)
     older = cluster["n3"]
     older.settings = {"PYTHONPATH": str(check_out(PREVIOUS, tmp_path, "resplock"))}
-    for node in cluster:
-        node.spawn()
-    cluster["n1"].wait_for_log("the default before 0.12.0, with --initial-token clock")
-    older.terminate()
-    older.options += ("--initial-token=clock",)
-    older.spawn()
-    for node in cluster:
-        node.wait_until_ready()
     cluster.start().move_leadership("n1")
     assert level_of_first_grant(cluster) == LEVELS[PREVIOUS]
     assert len({each["cluster_id"] for each in cluster.statuses().values()}) == 1

@@ -132,12 +132,12 @@ def previous(tmp_path):
     return {"PYTHONPATH": str(check_out(PREVIOUS, tmp_path, "resplock"))}
 
 
-def reinstall_without_password(cluster, **settings):
+def reinstall_without_password(cluster):
     assert cluster.leader().call_when_available("SET", "secret", "value") == "OK"
     node = cluster["n3"]
     node.kill9()
     node.wipe()
-    configure(node, "", **settings)
+    configure(node, "")
     node.spawn()
     return node
 
@@ -154,13 +154,6 @@ class TestRejection:
         checked = check(node)
         assert checked.status == 1
         assert REJECTION in checked.output
-
-    @pytest.mark.slow
-    def test_previous_release_admits_node_without_password(self, make_cluster, previous):
-        cluster = start(make_cluster(3), "one", **previous)
-        node = reinstall_without_password(cluster, **previous)
-        cluster.wait_until_healthy()
-        assert node.call_when_available("GET", "secret") == b"value"
 
     @pytest.mark.parametrize("other", ["", "two"])
     def test_founders_must_share_password(self, make_cluster, other):
@@ -257,22 +250,20 @@ class TestNoLockout:
             rolling_restart(cluster, contender, "one", [cluster["n1"]])
             replace_disk(cluster, cluster["n1"])
             rolling_restart(cluster, contender, "one", [cluster["n2"], cluster["n3"]])
-            eventually(lambda: "peer port is open" in status(cluster["n1"]), "the warning")
-            assert "rolled back" in status(cluster["n1"])
-            assert "rolled back" in check(cluster["n1"]).output
+            assert not any(admits(node) for node in cluster), "closed before the level rises"
             rolling_restart(cluster, contender, "one", **previous)
             rolling_restart(cluster, contender, "one")
             eventually(lambda: cluster.leader().call("RAFT.UPGRADE") == "OK", "the upgrade")
             wait_until_only(cluster, "one")
             eventually(lambda: "peer port" not in status(cluster["n1"]), "no warning")
             assert "peer port" not in check(cluster["n1"]).output
-            # The cluster's ID does not show that it is closed, and an absent member cannot authenticate.
+            # A node that joins is no founder, and an absent member cannot authenticate.
             cluster["n2"].terminate()
             joiner = cluster.join("n4", cluster["n1"].settings)
             assert not admits(joiner)
 
     def test_founders_of_two_releases(self, make_cluster, previous):
-        cluster = make_cluster(3, "--initial-token=clock")
+        cluster = make_cluster(3)
         for node in cluster:
             configure(node, "one", **(previous if node.id == "n3" else {}))
         cluster.start()

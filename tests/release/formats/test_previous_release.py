@@ -7,7 +7,6 @@ from pathlib import Path
 
 from msgspec.msgpack import decode, encode
 
-from resplock import levels
 from resplock.state.snapshots import restore
 from tests.framework.releases import LEVELS, PREVIOUS, check_out
 from tests.release.formats import driver, record
@@ -15,7 +14,6 @@ from tests.unit.state.twin import image
 
 
 def test_previous_release_reads_snapshot_of_every_level(tmp_path: Path) -> None:
-    """Below the floor, that release writes older formats, so it meets today's only in a mixed cluster."""
     released = [record.load(version).snapshot for version in LEVELS]
     rewritten = [image(restore(iter(snapshot))) for snapshot in released]
     output = subprocess.check_output(
@@ -25,7 +23,6 @@ def test_previous_release_reads_snapshot_of_every_level(tmp_path: Path) -> None:
         env={**os.environ, "PYTHONPATH": str(tmp_path)},
     )
     loaded = decode(output, type=list[driver.Loaded])
-    for number, (version, level) in enumerate(LEVELS.items()):
+    for number, version in enumerate(LEVELS):
         assert loaded[len(LEVELS) + number] == loaded[number], version
-        if level >= levels.FLOOR:  # below it, this release sends no digest
-            assert driver.load_snapshot(released[number]) == loaded[number], version
+        assert driver.load_snapshot(released[number]) == loaded[number], version

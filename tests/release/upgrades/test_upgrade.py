@@ -241,7 +241,7 @@ def test_rolling_upgrade_can_be_rolled_back_until_level_rises(
 def test_rolling_upgrade_with_password_slow_disks_and_large_values(
     make_cluster: MakeCluster, release: Release, tmp_path: Path
 ) -> None:
-    """Links change to TLS, and then reject plaintext, while syncs are pending in the background."""
+    """Both releases authenticate each other, and replicate large values while syncs are pending."""
     disks = {id: SlowDisk(tmp_path / f"{id}.delay") for id in ("n1", "n2", "n3")}
     through = {id: disk.prefix for id, disk in disks.items()}
     cluster = make_cluster(3, "--requirepass=secret", through=through)
@@ -254,7 +254,7 @@ def test_rolling_upgrade_with_password_slow_disks_and_large_values(
     n1, n2, n3 = cluster
     with (
         rolling_restart(cluster, release) as rolling,
-        checked_values(cluster, limits.ARGUMENT_BYTES_MAX) as writer,
+        checked_values(cluster, limits.COMMAND_BYTES_MAX - 100) as writer,
     ):
         term = n3.status()["term"]
         rolling.install(n1, __version__)
@@ -268,7 +268,6 @@ def test_rolling_upgrade_with_password_slow_disks_and_large_values(
         rolling.install(n3, __version__)
         assert n2.call_when_available("RAFT.UPGRADE") == "OK"
         wait_for_level(cluster, levels.NEWEST)
-        writer.size_bytes = limits.COMMAND_BYTES_MAX - 100
         writer.wait_for_writes(12)
         for node in cluster:
             take_snapshot(node)
@@ -279,37 +278,31 @@ def test_rolling_upgrade_with_password_slow_disks_and_large_values(
 
 
 @pytest.mark.nightly
-def test_rolling_upgrade_from_level_15_raises_level_to_floor(
+def test_rolling_upgrade_from_level_20_raises_level_to_floor(
     make_cluster: MakeCluster, release: Release
 ) -> None:
-    cluster = start_all(make_cluster(3), release, "0.5.0")
-    wait_for_level(cluster, 15)
+    """The previous upgrade is unfinished: all nodes run 0.12.0, but still at the level of 0.11.0."""
+    cluster = start_all(make_cluster(3), release, "0.11.0")
+    wait_for_level(cluster, LEVELS["0.11.0"])
     start_all(cluster, release, PREVIOUS).move_leadership("n3")
     n1, n2, n3 = cluster
     options = n1.options
     with rolling_restart(cluster, release) as rolling:
-        # Replies are cached, so that the two releases would compute different digests at this level.
-        for owner in "abcdefgh":
-            n3.call_when_available("LOCK.ACQUIRE", "cached", owner, "REQUEST", 1)
-        n3.call_when_available("LOCK.BREAK", "cached")
         n1.options += (NO_CAMPAIGNS,)
         rolling.install(n1, __version__)
         take_snapshot(n1)
-        report = n3.call_when_available("RAFT.COMPARE")
-        assert b"n2 and n3 are consistent" in report
-        assert b"diverged" not in report
+        assert_consistent(cluster)
 
-        # The old release gets a snapshot of level 15 in the current format, which it never writes itself.
         index = take_snapshot(n1)
         rolling.install(n1, PREVIOUS)
         assert_consistent(cluster)
-        wait_for_level(cluster, 15)
+        wait_for_level(cluster, LEVELS["0.11.0"])
 
         n1.options = options
         rolling.install(n1, __version__)
         cluster.move_leadership("n1")
         wait_for_level(cluster, levels.FLOOR)
-        # The leader sends the same snapshot to an old node, which replays the log across the raise.
+        # The leader sends that snapshot to an old node, which replays the log across the raise.
         rolling.install(n2, PREVIOUS, wipes=True)
         assert re.search(rf"snapshot received .*index={index} peer=n1", n2.log())
         assert_consistent(cluster)
@@ -374,7 +367,7 @@ def test_full_stop_from_0_4_0_with_different_log_tails(
 # --- mixed clusters -------------------------------------------------------------------------------
 
 
-@pytest.mark.parametrize("old", ["0.9.0", pytest.param("0.1.0", marks=pytest.mark.nightly)])
+@pytest.mark.parametrize("old", ["0.11.0", pytest.param("0.1.0", marks=pytest.mark.nightly)])
 def test_node_below_floor_is_rejected_with_instructions(
     make_cluster: MakeCluster, release: Release, old: str
 ) -> None:
@@ -394,7 +387,7 @@ def test_node_below_floor_is_rejected_with_instructions(
 def test_new_mixed_cluster_starts_at_level_of_older_release(
     make_cluster: MakeCluster, release: Release
 ) -> None:
-    cluster = make_cluster(2, "--initial-token=clock")
+    cluster = make_cluster(2)
     cluster["n1"].settings = release(PREVIOUS)
     cluster["n1"].options += (NO_CAMPAIGNS,)
     assert cluster.start().leader().id == "n2"
@@ -416,7 +409,7 @@ def test_add_rejects_node_below_feature_level(make_cluster: MakeCluster, release
 def test_idle_holders_keep_locks_under_leader_of_either_release(
     make_cluster: MakeCluster, release: Release
 ) -> None:
-    cluster = make_cluster(3, "--initial-token=clock")
+    cluster = make_cluster(3)
     cluster["n1"].settings = release(PREVIOUS)
     cluster.start()
     with ExitStack() as stack:

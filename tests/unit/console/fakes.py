@@ -32,6 +32,7 @@ STATUS = {
     b"memory_state": b"ok",
     b"upgrade": None,
     b"advice": b"",
+    b"peer_port_warning": b"",
 }
 INFO = {"connected_clients": 3, "instantaneous_ops_per_sec": 12, "active_locks": 1, "token_keys": 0}
 TOTALS = ("acquisitions", "refusals", "releases", "expired", "broken")

@@ -105,9 +105,9 @@ async def test_internal_error_is_logged_and_shown_and_polling_resumes(
 async def test_node_of_older_release_gets_message_instead_of_traceback(
     observer: Observer, cluster: FakeCluster, caplog: pytest.LogCaptureFixture
 ) -> None:
-    cluster.replies["RAFT.STATUS"] = STATUS | {b"version": b"0.10.0"}
+    cluster.replies["RAFT.STATUS"] = STATUS | {b"version": b"0.11.0"}
     cluster.replies["INFO"] = {"active_locks": 1}
-    await eventually(lambda: "node n1 is older than 0.11" in observer.overview.problem)
+    await eventually(lambda: "node n1 is older than 0.12" in observer.overview.problem)
     assert caplog.records == []
 
 

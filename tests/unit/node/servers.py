@@ -423,14 +423,10 @@ def led_by_n1(**config: Any) -> Trio:
     return trio
 
 
-def with_lagging_n2() -> Trio:
-    """Like `led_by_n1`, but n2 receives no entries. Its state stays below the floor, so it does not rely on
-    the log for the outcomes of the commands that it forwards.
-    """
-    trio = Trio(level=levels.FIRST)
-    trio.drops_entries_to = {"n2"}
-    trio.elect("n1")
-    trio.pass_time(100)
+def with_degraded_n2() -> Trio:
+    """Like `led_by_n1`, but n2 cannot rely on its log for the outcomes of the commands that it forwards."""
+    trio = led_by_n1()
+    trio["n2"].node.core.is_degraded = True
     return trio
 
 

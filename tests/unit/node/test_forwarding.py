@@ -39,7 +39,7 @@ from tests.unit.node.servers import (
     member_of,
     name,
     release,
-    with_lagging_n2,
+    with_degraded_n2,
 )
 
 
@@ -258,7 +258,7 @@ def test_command_forwarded_in_old_term_is_not_proposed(trio: Trio) -> None:
 
 
 def test_broken_link_leaves_writes_in_doubt_and_retries_reads() -> None:
-    trio = with_lagging_n2()
+    trio = with_degraded_n2()
     writer, reader = Caller(), Caller()
     trio["n2"].node.submit(writer, [acquire("a")])
     trio["n2"].node.submit_query(reader, CheckFencingToken(name("a"), 1))
@@ -291,7 +291,7 @@ def test_replies_for_earlier_link_are_dropped(trio: Trio) -> None:
 
 def test_lost_replies_time_out() -> None:
     """The remote end of the link broke before the request arrived, and this node did not notice."""
-    trio = with_lagging_n2()
+    trio = with_degraded_n2()
     writer, reader, operator, follower = Caller(), Caller(), Caller(), trio["n2"]
     follower.node.submit(writer, [acquire("a")])
     follower.node.submit_query(reader, CheckFencingToken(name("a"), 1))
@@ -377,7 +377,7 @@ def forwards(server: Server) -> list[ForwardCommands]:
 
 
 def test_command_to_silent_leader_is_in_doubt_after_election() -> None:
-    trio = with_lagging_n2()
+    trio = with_degraded_n2()
     caller, later = Caller(), Caller()
     trio["n2"].node.submit(caller, [acquire("a")])
     trio["n2"].turn()
@@ -534,7 +534,7 @@ def test_admin_requests_are_not_redirected() -> None:
 
 
 def test_proposal_counters_track_outcomes() -> None:
-    trio = with_lagging_n2()
+    trio = with_degraded_n2()
     follower = trio["n2"].node
     before = follower.proposals.added
     follower.submit(Caller(), [acquire("a"), release("a")])

@@ -39,8 +39,10 @@ def test_floor_waits_for_commands_sent_to_previous_leader() -> None:
     trio.elect("n1")
     trio.pass_time(100)
     trio.isolated = {"n1"}
+    trio["n2"].node.core.is_degraded = True  # so that its log will not resolve the command
     trio["n2"].node.submit(caller, [acquire("a")])
     trio.settle()
+    trio["n2"].node.core.is_degraded = False
     trio["n3"].node.link_down(trio["n1"].id)
     trio["n3"].node.core.now += trio["n3"].config.election_ticks
     trio.elect("n2")

@@ -73,7 +73,6 @@ spec:
             - { name: RESPLOCK_AUTO_JOIN, value: "true" }
             - { name: RESPLOCK_AUTO_REMOVE, value: "true" }
             - { name: RESPLOCK_STOP_WAIT, value: {{ quote $stopWait }} }
-            - { name: RESPLOCK_INITIAL_TOKEN, value: clock } # not the default of a 0.11.0 image
             - { name: RESPLOCK_METRICS_PORT, value: "9379" }
             {{- with .Values.metrics.lockAgePatterns }}
             {{- /* Kubernetes would expand $(NAME), and reduces $$ to $. */}}

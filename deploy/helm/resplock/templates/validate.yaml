@@ -5,6 +5,10 @@
 {{- fail (printf "the name %q must start with a letter, and have at most 45 letters, digits and hyphens; set fullnameOverride" $name) }}
 {{- end }}
 
+{{- if regexMatch "^0\\.11\\." (include "resplock.tag" .) }}
+{{- fail "this chart needs an image of 0.12.0 or later, because a new cluster of 0.11.0 would repeat earlier fencing tokens; change image.tag" }}
+{{- end }}
+
 {{- $checksSizes := dig "checkSizes" true (.Values.safeguards | default dict) }}
 {{- $override := "To use these sizes anyway, set safeguards.checkSizes=false" }}
 {{- if and (lt (include "resplock.mebibytes" (list "storage.size" .Values.storage.size) | int) 1024) $checksSizes }}

@@ -34,7 +34,7 @@ from tests.unit.node.servers import (
     lose_leadership,
     name,
     release,
-    with_lagging_n2,
+    with_degraded_n2,
 )
 
 ELECTION_TIMEOUT_MS = limits.ELECTION_TIMEOUT_MS_DEFAULT
@@ -204,11 +204,12 @@ def test_local_handoff_does_not_announce_commit(trio: Trio) -> None:
     assert trio["n2"].node.core.commit_index < trio["n1"].node.core.commit_index
 
 
-def test_wait_may_end_before_blocked_reply_arrives(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_wait_may_end_before_blocked_reply_arrives(
+    trio: Trio, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """The Blocked reply is late, because Raft messages do not queue behind forwarded ones."""
-    # At the first level, a leader of the previous release logs no origins, which would reveal the outcome.
+    # The entry's origins would reveal the outcome first.
     monkeypatch.setattr("resplock.node.leader.origins_of", lambda batch: None)
-    trio = with_lagging_n2()
     execute(trio, "n1", acquire("a"))
     leader, follower = trio["n1"], trio["n2"]
     waiter = Waiter(follower, "you").wait()
@@ -229,7 +230,6 @@ def test_wait_may_end_before_blocked_reply_arrives(monkeypatch: pytest.MonkeyPat
     [(_, results)] = late
     assert isinstance(results, Results)
     assert isinstance(results.packed[0], Blocked)
-    trio.drops_entries_to = set()
     execute(trio, "n1", release("a"))
     trio.pass_time(2_000)
     assert waiter.answer is None
@@ -265,7 +265,7 @@ def test_queue_survives_leader_change(trio: Trio) -> None:
 
 
 def test_forwarded_wait_is_in_doubt_if_link_breaks() -> None:
-    trio = with_lagging_n2()
+    trio = with_degraded_n2()
     execute(trio, "n1", acquire("a"))
     waiter = Waiter(trio["n2"], "you").wait()
     trio["n2"].turn()

@@ -64,18 +64,6 @@ def test_only_command_above_feature_level_is_rejected(at: str, refused: Operatio
     assert refused not in logged
 
 
-@pytest.mark.parametrize("at", ["n1", "n2"])
-def test_large_value_needs_newest_level(at: str) -> None:
-    old, large = SetString(KEY, bytes(65_536)), SetString(KEY, bytes(65_537))
-    accepted, *rejected = ask(
-        led_by_n1(level=OLD, upgrade_after_ms=-1), at, old, large, Exec((large,))
-    )
-    assert accepted == Done()
-    needs = f"a value over 65536 bytes needs feature level {NEW}"
-    assert [str(each).partition(":")[0] for each in rejected] == [needs] * 2
-    assert ask(led_by_n1(), at, large) == [Done()]
-
-
 def test_leader_rejects_forwarded_command_above_feature_level() -> None:
     trio = led_by_n1(level=OLD)
     follower = trio["n2"]

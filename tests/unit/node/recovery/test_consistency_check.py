@@ -13,7 +13,7 @@ from resplock.operations import Bulk
 from resplock.state.snapshots import digests
 from resplock.types import NodeId
 from tests.unit.node.divergence import EVERY_MS, diverge, trio_with_checks
-from tests.unit.node.servers import Caller, Server, Trio, led_by_n1, name, pass_until
+from tests.unit.node.servers import Caller, Server, Trio, name, pass_until
 
 
 def next_check_result(trio: Trio, leader: str = "n1") -> CheckResult | None:
@@ -33,12 +33,6 @@ def test_consistent_nodes_form_one_group() -> None:
     assert finding.groups == (("n1", "n2", "n3"),)
     assert finding.is_consistent
     assert finding.diverged == ()
-
-
-def test_state_below_floor_is_not_compared() -> None:
-    """The previous release may lead at such a level, and hashes that state differently."""
-    trio = led_by_n1(level=levels.RELEASE_0_5, floor=levels.RELEASE_0_5)
-    assert request_check(trio, "n1").startswith("not compared")
 
 
 def test_idle_cluster_logs_nothing_between_checks() -> None:

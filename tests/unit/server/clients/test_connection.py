@@ -7,7 +7,7 @@ import hiredis
 import pytest
 from structlog.testing import capture_logs
 
-from resplock import levels, limits
+from resplock import limits
 from resplock.operations import Busy, Done, InDoubt, NoLeader, unpack_sender
 from resplock.resp.repeated_command import RepeatedCommand
 from resplock.server.clients import scheduler
@@ -211,14 +211,9 @@ def test_node_failure_is_returned_as_error_for_each_command(
     assert all(str(reply).startswith(text) for reply in replies)
 
 
-def test_open_connections_get_distinct_senders_when_level_rises() -> None:
-    server = FakeServer(levels.RELEASE_0_10)
-    server.clients.start()
+def test_connections_with_same_address_get_distinct_senders(server: FakeServer) -> None:
     one, other = server.connect().connection, server.connect().connection
-    # A node of the previous release would show a tag as part of the address.
-    assert one.sender == other.sender == b"default\0\0" + one.address.encode()
-    server.engine.node.table.raise_level(levels.RELEASE_0_12)
-    server.loop.fire_timers()
+    assert one.address == other.address
     assert one.sender != other.sender
     assert unpack_sender(one.sender) == (b"default", b"", one.address.encode())
 

@@ -138,14 +138,19 @@ def test_cluster_id_names_level_that_all_founders_support(clock_tokens: bool) ->
         == level_floor(id_with(levels.NEWEST + 1))
         == levels.NEWEST
     )
-    assert level_floor(id_with(20)) == 20
-    assert re.fullmatch("[0-9a-f]{32}(-clock)?", id_with(20)), "0.11.0 computes this form"
+    assert level_floor(id_with(21)) == 21
+    assert re.fullmatch("[0-9a-f]{32}-level21(-clock)?", id_with(21)), "0.12.0 computes this form"
+
+
+@pytest.mark.parametrize("suffix", ["", "-clock"])
+def test_cluster_id_without_level_has_floor_of_release(suffix: str) -> None:
+    assert level_floor("0" * 32 + suffix) == levels.FLOOR
 
 
 def test_no_cluster_forms_with_node_below_floor() -> None:
-    found = decide(LISTED, ME, {"n2": hello_from("n2"), "n3": replace(hello_from("n3"), level=19)})
+    found = decide(LISTED, ME, {"n2": hello_from("n2"), "n3": replace(hello_from("n3"), level=20)})
     assert found == Obstacle(
-        "n3 supports feature levels up to 19, but this node requires 20", "upgrade n3"
+        "n3 supports feature levels up to 20, but this node requires 21", "upgrade n3"
     )
 
 

@@ -81,7 +81,7 @@ def with_value() -> CommandReplica:
 
 
 @pytest.mark.parametrize("template", [each.strip() for each in VALUES])
-def test_value_is_accepted_and_needs_newest_level(template: str) -> None:
+def test_value_is_accepted_and_counts_as_large(template: str) -> None:
     words = words_of(template)
     assert parse(words) == words
     operation = CommandReplica().bind(tuple(words), "k")
