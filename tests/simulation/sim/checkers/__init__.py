@@ -7,7 +7,7 @@ replicas         the same without the reference model, for runs with RESP client
 model_check      compares the state machine with the reference model
 elements         a model of locks stored in hashes and sorted sets (I17, I18)
 attribution      the client that each hold is attributed to (I22)
-feature_levels   when the level rises, and what may happen below it (I55, I100 to I104)
+feature_levels   when the level rises, and what may happen below it (I55, I100 to I102, I104)
 pending_replies  exactly one reply to each submission (H11)
 reply_checks     replies about expiry and release (I23, I24)
 resends          repeated appends to a follower (I98)

@@ -1,4 +1,4 @@
-"""When the feature level may rise, and what may happen below it: I55, and I100 to I104 of spec/rules.md.
+"""When the feature level may rise, and what may happen below it: I55, I100 to I102 and I104 of spec/rules.md.
 
 The checks use the run's knobs and the processes' real releases, not the nodes' own records.
 """
@@ -6,7 +6,6 @@ The checks use the run's knobs and the processes' real releases, not the nodes' 
 from typing import TYPE_CHECKING
 
 from resplock import levels
-from resplock.node.messages import DigestReply, DigestRequest
 from resplock.operations import Exec
 from resplock.raft.entries import Configuration, Entry, configuration_of
 from resplock.state.table import LockTable
@@ -25,7 +24,7 @@ UPGRADE_AFTER_MS = 500
 
 
 class LevelChecker:
-    """Checks each raise of the level, and the commands, replies and digests before it."""
+    """Checks each raise of the level, and the commands and replies before it."""
 
     def __init__(self, simulation: Simulation) -> None:
         self._simulation = simulation
@@ -40,19 +39,9 @@ class LevelChecker:
         """The last term of the stored logs; 0 if there are none."""
 
     def started(self, process: Process) -> None:
-        """Record a new process's release. Below the floor, request a digest, as a 0.11.0 leader may."""
+        """Record a new process's release."""
         if process.release == levels.NEWEST and self._upgraded_at.get(process.id) == NEVER:
             self._upgraded_at[process.id] = process.world.now
-        table = process.node.table
-        if self.stored_term and table.feature_level < levels.FLOOR:
-            request = DigestRequest(process.core.term, 0, table.clock_ms + 1)
-            process.node.recovery.hasher.on_request(request, self._check_digest)
-
-    def _check_digest(self, reply: DigestReply) -> None:
-        """I103: a request that a stored entry triggers gets an empty reply."""
-        history = self._simulation.safety.history
-        if any(each.last == reply.index and each.term <= self.stored_term for each in history):
-            raise Violation(f"I103: a node sends a digest of index {reply.index}, below the floor")
 
     def check_proposal(self, leader: Process, entry: Entry) -> None:
         """I100: check a batch of commands that a leader has appended."""

@@ -188,7 +188,7 @@ def replacement_waits_for_operator_requests(patch: Patch) -> None:
 @mutant("I100", seed=1)
 def cluster_id_omits_level_of_founders(patch: Patch) -> None:
     """A new cluster serves at the floor until the upgrade delay has passed."""
-    edit_source(patch, formation.new_cluster, "if level > levels.RELEASE_0_10:", "if False:")
+    edit_source(patch, formation.new_cluster, ' + f"-level{level}"', "")
 
 
 @mutant("J9", seed=1)

@@ -101,7 +101,7 @@ class Pod:
         )
         table.raise_level(levels.NEWEST)
         me = Member(self.id, self.me.uuid)
-        # The ID that 0.11.0 chose, so that no start raises the tokens and hides a wrong floor of the restore.
+        # An ID without clock tokens, so that no start raises them and hides a wrong floor of the restore.
         self.cluster = new_cluster((me,), me)
         self.rivalry, self._is_restored = RESTORED, True
         self.server.chunks = image(table)

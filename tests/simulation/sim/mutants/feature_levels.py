@@ -13,7 +13,6 @@ from resplock.node.cluster.membership import MembershipManager
 from resplock.node.cluster.upgrade import Upgrade
 from resplock.node.leader import Leader
 from resplock.node.node import Node
-from resplock.node.recovery.state_hasher import StateHasher
 from resplock.operations import type_level
 from resplock.raft import configurations
 from resplock.raft.entries import Configuration
@@ -181,12 +180,6 @@ def immediate_raise_goes_beyond_floor(patch: Patch) -> None:
 def new_cluster_starts_at_level_of_its_leader(patch: Patch) -> None:
     """I101: a founder with the previous release is locked out."""
     _raise_immediately_to(patch, "self._upgrade.newest")
-
-
-@mutant_with(**STORED)
-def state_is_hashed_below_floor(patch: Patch) -> None:
-    """I103: a 0.11.0 leader computes another digest, and reports a healthy node as diverged."""
-    edit_source(patch, StateHasher._start, ">= levels.FLOOR", ">= 0")
 
 
 @mutant_with(**STORED)

@@ -13,7 +13,7 @@ from collections import Counter
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any
 
-from resplock import levels, limits
+from resplock import limits
 from resplock import operations as ops
 from resplock.node.messages import MemoryLimit
 from resplock.operations.inspection import keys_read_by
@@ -56,7 +56,7 @@ _RELEASE_GROWTH_BYTES = 2_048
 """The most that a command may add in the upper half of the reserve."""
 _COUNTER_BYTES = 20
 """What any script may add at the limit, so that a semaphore's counter can gain digits."""
-_SMALL_WRITE_BYTES, _LARGE_WRITES_PERCENT, _OLD_VALUE_BYTES = 4_096, 85, 65_536
+_SMALL_WRITE_BYTES, _LARGE_WRITES_PERCENT, _LARGE_VALUE_BYTES = 4_096, 85, 65_536
 _OOM = (OUT_OF_MEMORY, large_writes.REJECTED)
 
 _PREFIX = lock_name(0, b"filler/")
@@ -127,7 +127,7 @@ class FloodClient(UpgradeClient):
         """Return a write that adds over 4 KiB. Unless its value is large, it is data only if it is blind."""
         rng = self._rng
         name, is_lock = rng.choice(_FILLERS), rng.random() < 0.5
-        value = bytes(_OLD_VALUE_BYTES + 1 if rng.random() < 0.1 else _SMALL_WRITE_BYTES)
+        value = bytes(_LARGE_VALUE_BYTES + 1 if rng.random() < 0.1 else _SMALL_WRITE_BYTES)
         write = ops.SetString(name, value, condition="NX" if is_lock else "")
         script = ops.Eval(_STORE_IF_FREE if is_lock else _STORE, (name,), (value,))
         return rng.choice((write, ops.Exec((write,)), script))
@@ -236,7 +236,8 @@ class MemoryLimitScenario:
             if type(operation) in oom.MAY_GROW:
                 self._reclaim_token_keys()
             before_bytes = shadow.memory.used_bytes
-            self._check_large_value(operation)
+            if len(_string_of(operation)) > _LARGE_VALUE_BYTES:
+                self._coverage["large value"] += 1
             if outcome in _OOM:
                 self._check_rejected(operation, outcome, index)
                 continue
@@ -286,17 +287,11 @@ class MemoryLimitScenario:
         after = len(shadow.queues), *map(shadow.locks.get, names)
         return names if after != before else ()
 
-    def _check_large_value(self, operation: ops.Operation) -> None:
-        if len(_string_of(operation)) > _OLD_VALUE_BYTES:
-            self._coverage["large value"] += 1
-            if (level := self._shadow.feature_level) < levels.RELEASE_0_12:
-                raise Violation(f"I72: a large value was logged at feature level {level}")
-
     def _exceeds_share(
         self, operation: ops.Operation, before_bytes: int, growth_bytes: int
     ) -> bool:
         """Return whether I72 forbids a command to add this much."""
-        if self._shadow.feature_level < levels.RELEASE_0_12 or not _is_data(operation):
+        if not _is_data(operation):
             return False
         share_bytes = self._limit_bytes * _LARGE_WRITES_PERCENT // 100
         return growth_bytes > _SMALL_WRITE_BYTES and before_bytes + growth_bytes > share_bytes > 0
@@ -482,8 +477,8 @@ def _string_of(operation: ops.Operation) -> bytes:
 
 
 def _is_data(operation: ops.Operation) -> bool:
-    """Return whether a command of the flood cannot be a lock operation that 0.11.0 would accept."""
-    if len(_string_of(operation)) > _OLD_VALUE_BYTES:
+    """Return whether a command of the flood counts as data under I72, and not as a lock operation."""
+    if len(_string_of(operation)) > _LARGE_VALUE_BYTES:
         return True
     match operation:
         case ops.Exec((only,)):
