@@ -144,8 +144,7 @@ func (n node) explain(err error) error {
 		return fmt.Errorf("%w; %w", err, errList)
 	}
 	if hasCode(err, "ERR") && !isConnectionLimit(err) {
-		const hint = "; the client needs resplock 0.11.0 or later at feature level 20 or above"
-		return &ServerError{Code: "ERR", Message: n.address + " rejected HELLO 3 ASYNCWAIT: " + err.(*ServerError).Message + hint}
+		return &ServerError{Code: "ERR", Message: n.address + " rejected HELLO 3 ASYNCWAIT: " + err.(*ServerError).Message + versionHint}
 	}
 	if _, hasColon := n.login.Password(); hasColon || n.login.Username() == "" || n.credentials != nil || !hasCode(err, "WRONGPASS") {
 		return err
@@ -153,6 +152,8 @@ func (n node) explain(err error) error {
 	const hint = " The URL has a user name but no password; if that is the password, a colon is missing: redis://:PASSWORD@host"
 	return &ServerError{Code: "WRONGPASS", Message: err.(*ServerError).Message + hint}
 }
+
+const versionHint = "; the client needs resplock 0.12.0 or later"
 
 var errList = errors.New("the URL seems to be a list of several; give each node its own element of Config.URLs")
 

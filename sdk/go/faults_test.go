@@ -148,11 +148,13 @@ func TestCancellationIsRetriedInBackground(t *testing.T) {
 }
 
 func TestUnsupportedServerGetsNoAcquire(t *testing.T) {
-	node := startFake(t, script{"HELLO": {"-ERR Syntax error\r\n"}})
-	_, err := clientOf(t, node).Acquire(t.Context(), "k", nil)
-	ExpectCode(t, err, "ERR")
-	Expect(t, "names the cause", strings.Contains(err.Error(), "0.11.0 or later"), true)
-	Expect(t, "commands", len(node.received("")), 1)
+	for _, hello := range []string{"-ERR Syntax error\r\n", "%1\r\n+server\r\n+redis\r\n"} {
+		node := startFake(t, script{"HELLO": {hello}})
+		_, err := clientOf(t, node).Acquire(t.Context(), "k", nil)
+		ExpectCode(t, err, "ERR")
+		Expect(t, "names the cause", strings.Contains(err.Error(), "0.12.0 or later"), true)
+		Expect(t, "commands", len(node.received("")), 1)
+	}
 }
 
 func TestRejectedRenewalMarksLockLost(t *testing.T) {

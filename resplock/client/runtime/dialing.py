@@ -20,6 +20,7 @@ from redis import exceptions
 from redis.backoff import NoBackoff
 from redis.exceptions import ResponseError
 
+from resplock.client.protocol.commands import fields
 from resplock.client.protocol.effects import PATIENCE_S, Arg, Args, clock
 from resplock.client.protocol.retries import explain_login, is_node_error
 from resplock.client.runtime import naming, tls
@@ -32,6 +33,7 @@ from resplock.client.runtime.pipeline import Pipeline
 TIMEOUT_S = 10.0
 """The limit for each step of the handshake, if the client has no socket timeout."""
 ONE_CLIENT_PER_URL = "call from_url for each URL separately, and pass the list of clients"
+_NEEDS_RELEASE = "the client needs resplock 0.12.0 or later"
 
 
 async def dial(driver: Driver, pipeline: Pipeline, *, for_waits: bool) -> None:
@@ -253,11 +255,21 @@ async def _say_hello(pipeline: Pipeline, for_waits: bool) -> None:
     reply = await _call(connection, *hello, *["ASYNCWAIT"] * for_waits)
     pipeline.heard_at = clock()
     pipeline.round_trip_s = pipeline.heard_at - sent_at
-    if for_waits and isinstance(reply, ResponseError):
+    if not isinstance(reply, ResponseError):
+        if "server" in (found := fields(reply)) and "db" not in found:
+            raise unsupported_server(f"the server at {pipeline.node.name}")
+    elif for_waits:
         raise ResponseError(
-            f"the server at {pipeline.node.name} rejected HELLO 3 ASYNCWAIT; the client needs resplock "
-            f"0.11.0 or later at feature level 20 or above: {reply}"
+            f"the server at {pipeline.node.name} rejected HELLO 3 ASYNCWAIT; {_NEEDS_RELEASE}: {reply}"
         )
+
+
+def unsupported_server(subject: str) -> ResponseError:
+    """Return the error for a server whose reply to HELLO lacks the field `db`, which 0.12.0 added."""
+    return ResponseError(
+        f"{subject} is not a resplock server, or is too old: {_NEEDS_RELEASE} "
+        "(resplock's default port is 7379)"
+    )
 
 
 async def _has_name(connection: Any) -> bool:

@@ -14,12 +14,10 @@ a query, the check asks the connection that the pool would hand out next. Holder
 With `discover_nodes`, the pool cannot follow the locks to another node. So that they can still fail over, an
 unreachable override then passes if an earlier check has, and the pool has never sent SELECT.
 
-A 0.11.0 server reports the database only to a user who may run CLIENT INFO. For other users, the check
-follows the grant, and tests whether the pooled connection sees the lock. So it does for a connection to
-another address, which an override may have taken from the pool of another cluster.
+An override may also return a connection to another address, from the pool of another cluster. The check then
+follows the grant, and tests whether that connection sees the lock.
 """
 
-import re
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from functools import partial
 from typing import Any, NamedTuple, override
@@ -53,17 +51,17 @@ _CHECKOUTS_MAX = 16
 """The limit for concurrent checks of pools with an override. Each may open a connection."""
 _PASSED = "_resplock_identity"
 """The attribute of an observed connection: its `Identity` if it has passed since its last change, or None."""
-_DENIED_USER = re.compile(r"User (\S+) has no permissions")
 _UNKNOWN_OWNER = "resplock-database-check"
 
 type Test = Callable[[Any, Ask], Awaitable[Any]]
 
 
 class Identity(NamedTuple):
-    """The database and the user of a connection. A field is None if the server did not report it."""
+    """The database and the user of a connection."""
 
     db: str | None
-    user: str | None
+    """None if the connection may lead to another cluster."""
+    user: str
 
 
 class Mismatch(RuntimeError):
@@ -164,7 +162,7 @@ class CheckedSession(Session):
     async def _check(self, limits: Send) -> bool:
         """Check the pool, within the time limits of a command. Raises Unsent.
 
-        Return False if the server did not report the database.
+        Return False if the pooled connection may lead to another cluster.
         """
         endpoint = next_endpoint(self._endpoints)
         is_behind_check = self._turns.is_taken and not endpoint.is_verified
@@ -225,7 +223,7 @@ class CheckedSession(Session):
         if (own := endpoint.own) is None or not _is_compatible(found, own, connection):
             own = endpoint.own = await _identify(partial(self._ask_own, limits))
         if not _is_compatible(found, own, connection):
-            if _has_other_database(found, own):
+            if found.db != own.db:
                 raise _database_error(endpoint, found.db)
             raise Mismatch(
                 f"a pooled connection is logged in as {found.user!r}, but locks log in as {own.user!r}; "
@@ -312,20 +310,12 @@ class CheckedSession(Session):
 
 
 async def _identify(ask: Ask) -> Identity:
-    """Return a connection's identity. HELLO needs no permission, but reports it only since 0.12.0."""
-    reply = await ask(("HELLO",))
-    found = {} if isinstance(reply, Exception) else fields(reply)
-    if "db" not in found:
-        reply = await ask(("CLIENT", "INFO"))
-        if isinstance(reply, Exception):
-            match = _DENIED_USER.search(str(reply))
-            return Identity(None, match[1] if match else None)
-        found = dict(word.partition("=")[::2] for word in text(reply).split())
+    """Return a connection's identity. Unlike CLIENT INFO, HELLO needs no permission."""
+    if isinstance(reply := await ask(("HELLO",)), Exception):
+        raise reply
+    if "db" not in (found := fields(reply)):
+        raise dialing.unsupported_server("the pool's server")
     return Identity(str(found["db"]), text(found["user"]))
-
-
-def _has_other_database(found: Identity, own: Identity) -> bool:
-    return None not in (found.db, own.db) and found.db != own.db
 
 
 def _has_other_address(connection: Any, pool: Any) -> bool:
@@ -339,7 +329,7 @@ def _is_compatible(found: Identity, own: Identity, connection: Any) -> bool:
     settings = getattr(connection, "_conn", connection)
     # After a rotation of credentials, older connections still have the user that they logged in as.
     is_configured = settings.credential_provider or found.user == (settings.username or "default")
-    return not _has_other_database(found, own) and (is_configured or found.user == own.user)
+    return found.db == own.db and (is_configured or found.user == own.user)
 
 
 def _database_error(endpoint: CheckedEndpoint, db: str | None) -> Mismatch:

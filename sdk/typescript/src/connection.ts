@@ -103,7 +103,8 @@ export class Connection implements Channel {
     const commands = database ? [hello, ["SELECT", database]] : [hello];
     for (const command of commands) {
       const onReply = (reply: unknown) => {
-        if (!(reply instanceof ServerError)) this.isReady = command === commands.at(-1);
+        if (isOldServer(reply)) this.close(new ServerError(`ERR ${address} is too old; ${NEEDS_RELEASE}`));
+        else if (!(reply instanceof ServerError)) this.isReady = command === commands.at(-1);
         else if (command !== hello) this.close(reply);
         else this.close(withVersionHint(lacksColon ? withColonHint(reply) : reply, address));
       };
@@ -258,11 +259,16 @@ export class Connection implements Channel {
   }
 }
 
+const NEEDS_RELEASE = "the client needs resplock 0.12.0 or later";
+
+/** Returns whether this is a reply to HELLO without the field `db`, which 0.12.0 added. */
+function isOldServer(reply: unknown): boolean {
+  return typeof reply === "object" && reply !== null && "server" in reply && !("db" in reply);
+}
+
 function withVersionHint(error: ServerError, address: string): ServerError {
   if (error.code !== "ERR" || isConnectionLimit(error)) return error;
-  return new ServerError(
-    `${error.message} (${address} rejected HELLO 3 ASYNCWAIT; the client needs resplock 0.11.0 or later at feature level 20 or above)`,
-  );
+  return new ServerError(`${error.message} (${address} rejected HELLO 3 ASYNCWAIT; ${NEEDS_RELEASE})`);
 }
 
 /** The user name may be a password, so it is not quoted. */

@@ -133,10 +133,12 @@ test("client name is set with HELLO, which needs no permission", async (t) => {
 });
 
 test("unsupported server gets no acquire", async (t) => {
-  const { node, client } = await setUp(t);
-  node.script("HELLO", "-ERR Syntax error\r\n");
-  await assert.rejects(client.acquire("a"), { code: "ERR", message: /0\.11\.0 or later/ });
-  assert.deepEqual(node.commands("LOCK."), []);
+  for (const hello of ["-ERR Syntax error\r\n", map({ server: "redis" })]) {
+    const { node, client } = await setUp(t);
+    node.script("HELLO", hello);
+    await assert.rejects(client.acquire("a"), { code: "ERR", message: /0\.12\.0 or later/ });
+    assert.deepEqual(node.commands("LOCK."), []);
+  }
 });
 
 test("malformed reply does not grant", async (t) => {

@@ -99,7 +99,7 @@ async def test_server_without_shared_waits_is_rejected(
     server.call("LOCK.ACQUIRE", name, "holder", "TTL", 60_000)
     with Proxy([server.port], intercept=reject_shared_waits) as proxy:
         lock = program.lock(program.client(proxy.port), name)
-        with pytest.raises(redis.ResponseError, match=r"ASYNCWAIT.*0\.11\.0 or later"):
+        with pytest.raises(redis.ResponseError, match=r"ASYNCWAIT.*0\.12\.0 or later"):
             await lock.acquire()
 
 

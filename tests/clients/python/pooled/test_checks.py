@@ -3,7 +3,6 @@
 import asyncio
 import functools
 import threading
-from collections.abc import Iterator
 from typing import Any
 from unittest.mock import patch
 
@@ -30,17 +29,6 @@ pytestmark = pytest.mark.e2e
 MINIMAL_RULES = ("+lock.acquire", "+lock.renew", "+lock.release", "+lock.cancel", "+select|3")
 
 
-@pytest.fixture(params=["current", "0.11.0"])
-def port(request: pytest.FixtureRequest, server: ServerProcess) -> Iterator[int]:
-    """The server's port, and then that of a proxy whose reply to HELLO lacks the database."""
-
-    def hide_database(chunk: bytes) -> bytes | None:
-        return b"*2\r\n$2\r\nid\r\n:1\r\n" if chunk == b"*1\r\n$5\r\nHELLO\r\n" else None
-
-    with proxy(server.port, hide_database) as old:
-        yield server.port if request.param == "current" else old
-
-
 @pytest.fixture(params=["all", "minimal"])
 def login(request: pytest.FixtureRequest, server: ServerProcess) -> dict[str, str]:
     rules = ["+@all"] if request.param == "all" else MINIMAL_RULES
@@ -62,9 +50,9 @@ async def assert_locks_in(db: int, server: ServerProcess, lock: Any) -> None:
 
 @pytest.mark.parametrize("is_late", [False, True], ids=["before_first_lock", "after_first_lock"])
 async def test_select_is_rejected(
-    server: ServerProcess, port: int, login: Any, program: Program, name: str, is_late: bool
+    server: ServerProcess, login: Any, program: Program, name: str, is_late: bool
 ) -> None:
-    client = program.client(port, **login)
+    client = program.client(server.port, **login)
     lock = program.lock(client, name)
     if is_late:
         await fill_pool(client.connection_pool, 1)
@@ -74,19 +62,35 @@ async def test_select_is_rejected(
         await assert_rejected(server, lock)
 
 
-async def test_used_pool_with_configured_database_is_accepted(
-    server: ServerProcess, port: int, login: Any, program: Program, name: str
+@pytest.mark.parametrize("pooled", [0, 1], ids=["own_connection", "pooled_connection"])
+async def test_server_that_does_not_report_database_gets_no_acquire(
+    server: ServerProcess, program: Program, name: str, pooled: int
 ) -> None:
-    client = program.client(port, db=3, **login)
+    def hide_database(chunk: bytes) -> bytes | None:
+        hello = b"%2\r\n+server\r\n+redis\r\n+proto\r\n:3\r\n"
+        return hello if b"HELLO" in chunk else None
+
+    with proxy(server.port, hide_database) as port:
+        client = program.client(port)
+        await fill_pool(client.connection_pool, pooled)
+        with pytest.raises(redis.ResponseError, match=r"needs resplock 0\.12\.0 or later"):
+            await program.lock(client, name).acquire()
+    assert server.call("LOCK.GET", name) is None
+
+
+async def test_used_pool_with_configured_database_is_accepted(
+    server: ServerProcess, login: Any, program: Program, name: str
+) -> None:
+    client = program.client(server.port, db=3, **login)
     await fill_pool(client.connection_pool, 2)
     for _ in range(2):
         await assert_locks_in(3, server, program.lock(client, name))
 
 
 async def test_override_is_checked_for_each_tenant(
-    server: ServerProcess, port: int, program: Program, name: str
+    server: ServerProcess, program: Program, name: str
 ) -> None:
-    pool = selecting_pool(program, port=port, **login_without_client_info(server))
+    pool = selecting_pool(program, port=server.port, **login_without_client_info(server))
     lock = program.lock(program.keep(program.module.Redis.from_pool(pool)), name)
     for _ in range(2):
         DATABASE.set(0)
@@ -96,9 +100,9 @@ async def test_override_is_checked_for_each_tenant(
 
 
 async def test_waiter_is_rejected_after_select(
-    server: ServerProcess, port: int, program: Program, name: str
+    server: ServerProcess, program: Program, name: str
 ) -> None:
-    client = program.client(port, **login_without_client_info(server))
+    client = program.client(server.port, **login_without_client_info(server))
     await maybe_await(client.select(3))
     server.call("LOCK.ACQUIRE", name, "other", "TTL", 300)
     with pytest.raises(RuntimeError, match="pass db="):
@@ -249,9 +253,9 @@ async def test_override_with_metadata_of_original_is_checked(
 
 
 async def test_auth_as_another_user_is_rejected(
-    server: ServerProcess, port: int, login: Any, program: Program, name: str
+    server: ServerProcess, login: Any, program: Program, name: str
 ) -> None:
-    client = program.client(port)
+    client = program.client(server.port)
     await maybe_await(client.auth(**login))
     await assert_rejected(server, program.lock(client, name), "pass username=")
 
@@ -297,9 +301,9 @@ async def test_each_pooled_connection_is_asked_once(
 
 
 async def test_wrapping_pool_is_used_only_to_check_acquires(
-    server: ServerProcess, port: int, login: Any, program: Program, name: str
+    server: ServerProcess, login: Any, program: Program, name: str
 ) -> None:
-    pool = wrapping_pool(program, port=port, **login)
+    pool = wrapping_pool(program, port=server.port, **login)
     async with program.lock(program.keep(program.module.Redis.from_pool(pool)), name) as lock:
         checkouts = pool.checkouts
         assert await lock.reacquire()

@@ -25,12 +25,8 @@ final class Failures {
   static final class OldServer extends Exception {
     private static final long serialVersionUID = 1;
 
-    OldServer(NodeUrl url, ErrorReply rejection) {
-      super(
-          "the client needs resplock 0.11.0 or later at feature level 20 or above, but "
-              + url
-              + " rejected HELLO 3 ASYNCWAIT: "
-              + rejection.getMessage());
+    OldServer(NodeUrl url, String problem) {
+      super("the client needs resplock 0.12.0 or later, but " + url + " " + problem);
     }
   }
 

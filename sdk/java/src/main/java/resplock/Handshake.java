@@ -164,7 +164,13 @@ final class Handshake {
 
   private void expectAsyncWait(Object reply) throws Failures.ErrorReply, Failures.OldServer {
     if (reply instanceof Failures.ErrorReply error && error.code.equals("ERR")) {
-      throw new Failures.OldServer(node.url, error);
+      throw new Failures.OldServer(node.url, "rejected HELLO 3 ASYNCWAIT: " + error.getMessage());
+    }
+    // 0.12.0 added the field db.
+    if (reply instanceof Resp.Fields hello
+        && hello.get("server") != null
+        && hello.get("db") == null) {
+      throw new Failures.OldServer(node.url, "is older");
     }
     expectSuccess(reply);
   }

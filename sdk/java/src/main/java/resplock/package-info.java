@@ -1,7 +1,7 @@
 /**
  * Distributed locks with fencing tokens, automatic renewal, loss notification, a fair queue and
  * failover. The Maven artifact is {@code resplock:resplock}. It needs Java 25, and a resplock
- * server of version 0.11.0 or later.
+ * server of version 0.12.0 or later.
  *
  * <pre>{@code
  * try (LockClient client = LockClient.create("redis://127.0.0.1:7379");

@@ -85,11 +85,12 @@ class AcquireTest extends Fixture {
         assertThrows(CommandRejectedException.class, () -> client.acquire("k")));
   }
 
-  @Test
-  void unsupportedServerGetsNoAcquire() throws Exception {
-    FakeNode node = node().on("ASYNCWAIT", "-ERR Syntax error\r\n");
+  @ParameterizedTest
+  @ValueSource(strings = {"-ERR Syntax error\r\n", "%1\r\n+server\r\n+redis\r\n"})
+  void unsupportedServerGetsNoAcquire(String reply) throws Exception {
+    FakeNode node = node().on("ASYNCWAIT", reply);
     assertContains(
-        "0.11.0 or later",
+        "0.12.0 or later",
         assertThrows(UnsupportedServerException.class, () -> client(node).acquire("k")));
     assertEquals(List.of(), node.received("ACQUIRE"));
   }
