@@ -12,7 +12,7 @@ from tests.framework.fetching import fetch
 from tests.framework.origins import Pip
 from tests.framework.process import ServerProcess, environment
 
-OPENTELEMETRY = Pip(("opentelemetry-sdk==1.46.1", "opentelemetry-instrumentation-redis==0.67b1"))
+OPENTELEMETRY = Pip(("opentelemetry-sdk==1.46.2", "opentelemetry-instrumentation-redis==0.67b2"))
 
 
 @pytest.mark.e2e

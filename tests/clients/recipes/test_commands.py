@@ -68,7 +68,7 @@ with create_engine("sqlite:///shop.db").connect() as connection:
 
 
 def test_migrations_run_once_across_containers_despite_crash(site: Site) -> None:
-    site.install("alembic==1.20.1")
+    site.install("alembic==1.21.0")
     site.write("alembic.ini", "[alembic]\nscript_location = migrations\n")
     (site.directory / "migrations" / "versions").mkdir(parents=True)
     site.write("migrations/env.py", ENV)
@@ -128,7 +128,7 @@ def test_celery_beat_runs_on_one_host_and_fails_over(site: Site) -> None:
 
 
 def test_apscheduler_runs_on_one_host_and_fails_over(site: Site) -> None:
-    site.install("apscheduler==3.11.3")
+    site.install("apscheduler==3.11.4")
     site.write("jobs.py", JOBS)
     assert_single_scheduler(site, block("python jobs.py"))
 

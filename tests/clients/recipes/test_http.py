@@ -13,7 +13,7 @@ pytestmark = pytest.mark.nightly
 
 
 def test_write_with_stale_token_is_rejected(site: Site, port: int) -> None:
-    site.install("gunicorn==23.0.0")
+    site.install("gunicorn==27.0.1")
     site.write("prices.py", block("def app(environ"))
     server = site.host(f"gunicorn --bind 127.0.0.1:{port} prices:app")
     eventually(lambda: "Listening" in server.printed(), "the receiver")

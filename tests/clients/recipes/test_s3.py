@@ -59,7 +59,7 @@ case("conflict", (b"old", 5), lambda key: conflict())
 
 
 def test_only_stale_writes_are_rejected(site: Site, port: int) -> None:
-    site.install("boto3==1.45.6")
+    site.install("boto3==1.45.16")
     s3.serve(site, port)
     site.write("page.py", block("def write(s3"))
     site.write("program.py", PROGRAM)

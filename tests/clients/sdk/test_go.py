@@ -27,7 +27,7 @@ pytestmark = [pytest.mark.e2e, pytest.mark.timeout(900)]  # a first run download
 
 README = go_toolchain.SDK / "README.md"
 PAGE = ROOT / "docs" / "go.md"
-PGX = "github.com/jackc/pgx/v5@v5.13.0"
+PGX = "github.com/jackc/pgx/v5@v5.14.1"
 COMMIT = "git add .; git -c user.name=test -c user.email=test@test commit -m test"
 
 

@@ -31,7 +31,7 @@ pytestmark = [pytest.mark.e2e, pytest.mark.timeout(900), java_toolchain.REQUIRED
 
 PAGE = ROOT / "docs" / "java.md"
 PROGRAMS = Path(__file__).with_name("java")
-SPRING_BOOT = Maven(("org.springframework.boot:spring-boot-starter-web:4.2.0",))
+SPRING_BOOT = Maven(("org.springframework.boot:spring-boot-starter-web:4.2.1",))
 
 SNIPPETS = {
     "Shards": "four shards",

@@ -17,10 +17,10 @@ pytestmark = [pytest.mark.e2e, pytest.mark.slow, pytest.mark.timeout(900), java_
 
 LIBRARIES = Maven(
     (
-        "org.springframework.integration:spring-integration-core:7.2.0",
-        "org.springframework:spring-jdbc:7.1.0",
-        "net.javacrumbs.shedlock:shedlock-spring:7.10.1",
-        "com.h2database:h2:2.5.252",
+        "org.springframework.integration:spring-integration-core:7.2.1",
+        "org.springframework:spring-jdbc:7.1.1",
+        "net.javacrumbs.shedlock:shedlock-spring:7.12.0",
+        "com.h2database:h2:2.6.260",
     )
 )
 

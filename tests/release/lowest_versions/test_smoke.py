@@ -28,7 +28,7 @@ from tests.framework.waiting import eventually
 
 pytestmark = [pytest.mark.nightly, pytest.mark.timeout(600)]
 
-UV = Pip(("uv==0.14.0",))
+UV = Pip(("uv==0.14.1",))
 PASSWORD = "lowest-versions"
 CLIENT = """
 import asyncio, json, sys, redis, redis.asyncio, resplock
