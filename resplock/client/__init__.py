@@ -11,7 +11,7 @@
     call_sites.py  identifying a `with` block by its stack frame
     protocol/      the rules: which commands to send, and what their replies mean
     process.py     detecting forks
-    uwsgi.py       detecting uWSGI's master, and disabled threads
+    uwsgi.py       detecting uWSGI's master
 
 A hold is one owner's claim on a lock. A rule is a generator that yields effects (send a command, sleep) and
 is resumed with their results. The sync and asyncio classes therefore share all logic, and tests need neither

@@ -1,19 +1,13 @@
-"""Detect the two properties of uWSGI that affect background threads.
+"""Detect uWSGI's master, whose forks restrict background threads.
 
 uWSGI's master imports the application and then forks in C, without resetting the interpreter in the child. If
 another thread holds or is waiting for the GIL at that moment, the worker can deadlock. In the master, the
 client therefore keeps threads only while it holds a lock, and a call returns only when the timer thread has
 blocked. Unless uWSGI has --py-call-uwsgi-fork-hooks, the master does not listen for lost locks either, so its
 threads wake only for what the application cannot do without: a renewal, a deadline, or `on_contended`.
-
-Before 2.0.27, uWSGI also keeps the GIL between requests, unless it is started with --enable-threads. A lock
-is then renewed only while the application runs. Its deadline still passes, so it is reported as lost.
 """
 
-import logging
 import sys
-
-logger = logging.getLogger("resplock.client")
 
 
 def is_master() -> bool:
@@ -28,12 +22,3 @@ def is_master() -> bool:
 def forks_without_hooks() -> bool:
     """Return whether this is a uWSGI master that does not reset the interpreter in its workers."""
     return is_master() and not sys.modules["uwsgi"].opt.get("py-call-uwsgi-fork-hooks")
-
-
-def warn_if_threads_are_disabled() -> None:
-    """Log a warning if this process runs inside uWSGI with Python's threads disabled."""
-    if not getattr(sys.modules.get("uwsgi"), "has_threads", True):
-        logger.warning(
-            "uWSGI has disabled Python threads: locks are not renewed between requests, and a lock that is "
-            "still held after the application's import can hang workers; start uWSGI with --enable-threads"
-        )

@@ -43,7 +43,6 @@ class Threads:
         self.timers = TimerThread(self.start)
         self._running: set[threading.Thread] = set()
         """The threads that were started in a uWSGI master."""
-        self._has_started = False
 
     def start(self, name: str, work: Callable[[], object]) -> None:
         """Run `work` in a new background thread. Raises RuntimeError if none can be started."""
@@ -58,9 +57,6 @@ class Threads:
             self.start_native(lambda: run(is_registered=False), ())
             return
         thread = start_daemon(name, lambda: run(is_registered=True))
-        if not self._has_started:
-            self._has_started = True
-            uwsgi.warn_if_threads_are_disabled()
         if uwsgi.is_master():
             self._running -= {each for each in list(self._running) if not each.is_alive()}
             self._running.add(thread)

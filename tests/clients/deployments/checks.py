@@ -24,8 +24,6 @@ def check_deployment(app: Application, client: redis.Redis, *, respawns: bool = 
     app.stop()
     for sign in ("Traceback", "Exception ignored"):
         assert sign not in app.log(), f"log: contains {sign!r}"
-    has_warning = "uWSGI has disabled Python threads" in app.log()
-    assert has_warning == app.deployment.disables_threads, "log: the warning about threads"
 
 
 def _check_contention(app: Application, client: redis.Redis) -> list[str]:

@@ -26,8 +26,6 @@ COMPILED_UWSGI = Pip(("uwsgi==2.0.31",))
 """The usual uWSGI program, which embeds Python. Installing it needs a C compiler and libpython."""
 UWSGI = Pip(("pyuwsgi==2.0.31",))
 """The same server as a prebuilt Python extension."""
-OLD_UWSGI = Pip(("pyuwsgi==2.0.26",))
-"""The last version that disables Python's threads by default."""
 
 
 class Deployment(NamedTuple):
@@ -42,11 +40,7 @@ class Deployment(NamedTuple):
 
     @property
     def is_uwsgi(self) -> bool:
-        return self.packages in (COMPILED_UWSGI, UWSGI, OLD_UWSGI)
-
-    @property
-    def disables_threads(self) -> bool:
-        return self.packages == OLD_UWSGI and "--enable-threads" not in self.command
+        return self.packages in (COMPILED_UWSGI, UWSGI)
 
 
 def _uwsgi(*options: str, packages: Pip = UWSGI) -> Deployment:
@@ -81,9 +75,6 @@ DEPLOYMENTS = {
     "uwsgi-threads": _uwsgi("--threads=4"),
     "uwsgi-lazy": _uwsgi("--lazy-apps"),
     "uwsgi-hooks": _uwsgi("--py-call-uwsgi-fork-hooks"),
-    "uwsgi-old": _uwsgi(packages=OLD_UWSGI),
-    "uwsgi-old-threads": _uwsgi("--enable-threads", packages=OLD_UWSGI),
-    "uwsgi-old-lazy": _uwsgi("--lazy-apps", packages=OLD_UWSGI),
     "gunicorn-sync": _gunicorn(),
     "gunicorn-sync-preload": _gunicorn("--preload"),
     "gunicorn-threads": _gunicorn("--threads=4"),

@@ -53,18 +53,14 @@ def test_lock_released_before_fork(check: Check, name: str) -> None:
     check(name, keeps_startup_lock=False)
 
 
-@pytest.mark.parametrize(
-    "name",
-    # Without threads, uWSGI's master cannot keep a lock, and the client warns about that.
-    [name for name, each in DEPLOYMENTS.items() if each.preloads and not each.disables_threads],
-)
+@pytest.mark.parametrize("name", [name for name, each in DEPLOYMENTS.items() if each.preloads])
 def test_lock_held_across_fork(check: Check, name: str) -> None:
     check(name, keeps_startup_lock=True)
 
 
 @pytest.mark.parametrize(
     ("name", "keeps_startup_lock"),
-    [("uwsgi", False), ("uwsgi", True), ("uwsgi-hooks", True), ("uwsgi-old", False)],
+    [("uwsgi", False), ("uwsgi", True), ("uwsgi-hooks", True)],
 )
 def test_respawned_workers(check: Check, name: str, keeps_startup_lock: bool) -> None:
     """Any thread that is left in the master has by now asked for the GIL, which can hang a new worker."""
