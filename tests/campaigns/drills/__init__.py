@@ -1,8 +1,5 @@
 """Drills: node failures and maintenance while clients are being served.
 
-In outage drills, outages.py kills, suspends and restarts nodes. The clients in workload.py modify every data
-type, and traces.py compares their replies with each node's data.
-
 In memory drills, memory.py floods nodes that run under a hard memory cap. In disk drills, disk.py floods
 nodes on small file systems, which it needs root to mount.
 

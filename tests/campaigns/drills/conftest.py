@@ -9,11 +9,9 @@ from pathlib import Path
 import pytest
 
 from resplock import compiled
-from resplock.system.build import source_kind
 from tests.campaigns.drills import machines
 from tests.campaigns.drills.production import ProductionSite
 from tests.campaigns.drills.site import Site
-from tests.framework.cluster import Cluster
 
 TIMEOUT_S = 300
 SKIP_REASON = machines.skip_reason()
@@ -85,21 +83,6 @@ def pytest_runtest_makereport(
         for id, log in logs().items():
             report.sections.append((f"log of {id}", log[-_LOG_CHARACTERS_MAX:]))
     return report
-
-
-@pytest.fixture
-def nodes(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Cluster]:
-    """Three local nodes. They run the compiled build if there is one, which `make` ensures."""
-    made = Cluster(tmp_path / "cluster")
-    request.node.stash[_LOGS] = lambda: {node.id: node.log() for node in made}
-    try:
-        made.start().wait_for_newest_level()
-        builds = {status["build"] for status in made.statuses().values()}
-        assert builds == {f"{source_kind()}, {BUILD}"}
-        yield made
-    finally:
-        made.discard()
-    made.assert_clean_logs()
 
 
 @pytest.fixture

@@ -339,7 +339,6 @@ class Trial:
         self._heal = heal
         self._checkers = checkers
         self.history = History(before=holds_at(cluster.leader()), commands=[], after={})
-        self.answered = 0
 
     @contextmanager
     def load(self, nodes: Sequence[ClusterNode] = ()) -> Iterator[ClusterLoad]:
@@ -351,7 +350,6 @@ class Trial:
             self.history.commands = load.end()
         self._heal()
         self.cluster.restore()
-        self.answered += load.answered
         self._check()
 
     def _check(self) -> None:

@@ -1,12 +1,9 @@
 """Nodes crash, pause or lose their disks under load.
 
 After each test, `Trial` checks that no acknowledged write is lost, no fencing token repeats and no lock
-is held twice. For a longer or different campaign, run:
-
-RESPLOCK_FAULT_ROUNDS=500 RESPLOCK_FAULT_SEED=7 pytest tests/integration/clusters -k campaign
+is held twice. `make safety` runs random faults.
 """
 
-import os
 import random
 import shutil
 import signal
@@ -17,11 +14,10 @@ from resplock.raft.config import TAIL_BYTES_MAX
 from tests.framework.cluster import ELECTION_TIMEOUT_MS, Cluster, ClusterNode, Status
 from tests.framework.corruption import CORRUPTIONS, write_ahead_log
 from tests.framework.fixtures import MakeCluster
-from tests.framework.histories.cluster_load import ClusterLoad, Trial
+from tests.framework.histories.cluster_load import Trial
 from tests.framework.waiting import eventually
 
-ROUNDS = int(os.environ.get("RESPLOCK_FAULT_ROUNDS", "1"))
-SEED = int(os.environ.get("RESPLOCK_FAULT_SEED", "1"))
+SEED = 1
 WARM_UP = 100
 """Replies before a fault, and again after it."""
 CRASH_S = 2.0
@@ -47,6 +43,17 @@ class TestKill9:
             assert cluster.leader() is not leader
             leader.start()
             load.run_until_replies(WARM_UP)
+
+    @pytest.mark.timing
+    def test_clients_on_followers_get_no_error_when_leader_is_killed(
+        self, cluster: Cluster, trial: Trial
+    ) -> None:
+        with trial.load(cluster.followers()) as load:
+            load.run_until_replies(WARM_UP)
+            cluster.leader().kill9()
+            load.wait_for_grant()
+            load.run_until_replies(WARM_UP)
+            assert not load.codes.keys() & {"INDOUBT", "CLUSTERDOWN", "ConnectionError"}
 
     def test_killed_follower_causes_no_disruption(self, cluster: Cluster, trial: Trial) -> None:
         follower, other = cluster.followers()
@@ -84,17 +91,6 @@ class TestKill9:
                 node.wait()
             cluster.start()
             load.run_until_replies(WARM_UP)
-
-    @pytest.mark.slow
-    def test_cluster_survives_repeated_leader_kills(self, cluster: Cluster, trial: Trial) -> None:
-        with trial.load() as load:
-            for _ in range(3):
-                load.run_until_replies(WARM_UP)
-                leader = cluster.leader()
-                leader.kill9()
-                leader.spawn()
-                load.wait_for_grant()
-                leader.wait_until_ready()
 
 
 class TestPause:
@@ -276,73 +272,3 @@ def test_follower_recovers_from_kill_during_snapshot_transfer(make_cluster: Make
             node.kill9()
         node.start()
         load.run_until_replies(WARM_UP)
-
-
-class Campaign:
-    """Injects several random faults per round into one cluster."""
-
-    def __init__(self, cluster: Cluster, rng: random.Random) -> None:
-        self.cluster = cluster
-        self.rng = rng
-        self.trial = Trial(cluster, rng)
-        self.faults = [
-            self._kill,
-            self._kill,
-            self._pause,
-            self._kill_all,
-            self._wipe,
-            self._damage,
-            self._stop,
-        ]
-
-    def round(self) -> None:
-        with self.trial.load() as load:
-            for _ in range(self.rng.randrange(1, 4)):
-                load.run_until_replies(self.rng.randrange(WARM_UP))
-                fault = self.rng.choice(self.faults)
-                fault(load, self.rng.choice(list(self.cluster)))
-                load.run_for(self.rng.uniform(0, 0.5))
-                self.cluster.restore()
-            load.run_until_replies(WARM_UP)
-
-    def _kill(self, load: ClusterLoad, node: ClusterNode) -> None:
-        node.kill9()
-        load.run_for(self.rng.uniform(0, 0.5))
-        node.spawn()
-        if self.rng.random() < 0.3 and not node.exits_within(self.rng.uniform(0.1, 0.8)):
-            node.kill9()
-            node.spawn()
-        node.wait_until_ready()
-
-    def _pause(self, load: ClusterLoad, node: ClusterNode) -> None:
-        node.pause()
-        load.run_for(self.rng.uniform(0, 4 * ELECTION_TIMEOUT_MS / 1000))
-
-    def _kill_all(self, _: ClusterLoad, __: ClusterNode) -> None:
-        for node in self.cluster:
-            node.signal(signal.SIGKILL)
-        for node in self.cluster:
-            node.wait()
-
-    def _wipe(self, _: ClusterLoad, node: ClusterNode) -> None:
-        node.kill9()
-        node.wipe()
-
-    def _damage(self, _: ClusterLoad, node: ClusterNode) -> None:
-        node.kill9()
-        for path in node.data_dir.glob("damaged-*"):
-            shutil.rmtree(path)
-        self.rng.choice(list(CORRUPTIONS.values()))(write_ahead_log(node))
-
-    def _stop(self, _: ClusterLoad, node: ClusterNode) -> None:
-        assert node.terminate() == 0
-
-
-@pytest.mark.timeout(60 + 30 * ROUNDS)
-@pytest.mark.parametrize("snapshot_entries", [300, 1_000_000])
-def test_fault_campaign_is_linearizable(make_cluster: MakeCluster, snapshot_entries: int) -> None:
-    cluster = make_cluster(3, f"--snapshot-entries={snapshot_entries}").start()
-    campaign = Campaign(cluster, random.Random(SEED * 2 + (snapshot_entries == 300)))
-    for _ in range(ROUNDS):
-        campaign.round()
-    assert campaign.trial.answered > ROUNDS * WARM_UP

@@ -1,10 +1,8 @@
 """Network partitions that silently drop packets between healthy nodes (see `network`).
 
-Clients reach every node throughout, and `Trial` checks each history. RESPLOCK_FAULT_ROUNDS and
-RESPLOCK_FAULT_SEED select a longer or different campaign.
+Clients reach every node throughout, and `Trial` checks each history. `make safety` runs random partitions.
 """
 
-import os
 import random
 from collections.abc import Iterator
 
@@ -20,8 +18,7 @@ from tests.framework.wire import ErrorReply, by_field
 WHY_NOT = network.skip_reason()
 pytestmark = pytest.mark.skipif(bool(WHY_NOT), reason=f"no partitions are tested: {WHY_NOT}")
 
-ROUNDS = int(os.environ.get("RESPLOCK_FAULT_ROUNDS", "1"))
-SEED = int(os.environ.get("RESPLOCK_FAULT_SEED", "1"))
+SEED = 1
 WARM_UP = 300
 SILENCE_S = 3 * ELECTION_TIMEOUT_MS / 1000 + 2.0
 """How long it may take until locks are granted again, on a machine that does much else."""
@@ -178,27 +175,3 @@ class TestPartitions:
             began = now_ms()
             eventually(lambda: not isinstance(alone.call("LOCK.GET", "a"), ErrorReply), "it serves")
             assert now_ms() - began < 1000 * SILENCE_S
-
-
-@pytest.mark.slow
-@pytest.mark.timeout(60 + 30 * ROUNDS)
-def test_partition_campaign_is_linearizable(spread: Cluster, net: Network, trial: Trial) -> None:
-    """Links are cut and healed at random, sometimes while a node restarts."""
-    rng = random.Random(SEED)
-    for _ in range(ROUNDS):
-        with trial.load() as load:
-            for _ in range(3):
-                load.run_until_replies(rng.randrange(WARM_UP))
-                for one, other in rng.sample(pairs(spread), rng.randrange(1, 7)):
-                    net.cut(one, other)
-                load.run_for(rng.uniform(0, 4 * ELECTION_TIMEOUT_MS / 1000))
-                if rng.random() < 0.3:
-                    rng.choice(list(spread)).restart()
-                net.heal()
-            load.run_until_replies(WARM_UP)
-    assert trial.answered > ROUNDS * WARM_UP
-
-
-def pairs(cluster: Cluster) -> list[tuple[str, str]]:
-    names = ids(list(cluster))
-    return [(one, other) for one in names for other in names if one != other]

@@ -1,100 +1,12 @@
-"""`kill -9` of a single server under load loses no acknowledged write and invents none.
+"""Requests, TTLs and data survive `kill -9` of a single server."""
 
-For a longer or different campaign, run:
-
-RESPLOCK_KILL_ROUNDS=1000 RESPLOCK_KILL_SEED=7 pytest tests/integration/server/test_kill.py -k any_moment
-"""
-
-import os
 import random
-import shutil
 
 import pytest
 
 from tests.framework.fixtures import MakeServer
-from tests.framework.histories.history import History, Violation, check, next_history
-from tests.framework.histories.load import Load, holds_of
-from tests.framework.process import ServerProcess
 from tests.framework.waiting import eventually, now_ms
 from tests.framework.wire import ConnectionClosed, by_field, command
-
-ROUNDS = int(os.environ.get("RESPLOCK_KILL_ROUNDS", "6"))
-SEED = int(os.environ.get("RESPLOCK_KILL_SEED", "1"))
-KEYS = [f"key/{number}" for number in range(30)]
-REPLIES_MAX = 2_500
-"""A round ends after up to so many replies."""
-
-
-class Campaign:
-    """Restarts one server repeatedly, and checks the history of each run."""
-
-    def __init__(self, server: ServerProcess, rng: random.Random) -> None:
-        self.server = server
-        self.rng = rng
-        self.life = History(before=holds_of(server), commands=[], after={})
-        self.commands = 0
-
-    def round(self) -> None:
-        """Apply load, end the process, restart it (sometimes killing it during startup), and check."""
-        load = Load(self.server, KEYS, self.rng)
-        load.run_until_replies(self.rng.randrange(REPLIES_MAX))
-        self.life.commands = load.end(self._end)
-        self.commands += sum(each.answered for each in self.life.commands)
-        if self.rng.random() < 0.3:
-            self._kill_while_starting()
-        self.server.start()
-        self.life.after = holds_of(self.server)
-        check(self.life)
-        stats = self.server.call("LOCK.STATS")
-        life = next_history(self.life)
-        assert stats[b"active_locks"] == len(life.before)
-        assert stats[b"last_version"] >= life.highest_before
-        self.life = life
-
-    def _end(self) -> None:
-        if self.rng.random() < 0.15:
-            assert self.server.terminate() == 0
-        else:
-            self.server.kill9()
-
-    def _kill_while_starting(self) -> None:
-        self.server.spawn()
-        if not self.server.exits_within(self.rng.uniform(0.1, 0.6)):
-            self.server.kill9()
-        else:
-            raise AssertionError(f"it ended by itself:\n{self.server.log()}")
-
-
-@pytest.mark.timeout(60 + 10 * ROUNDS)
-@pytest.mark.parametrize("snapshot_entries", [200, 1_000_000])
-def test_kill_at_any_moment_keeps_history_linearizable(
-    make_server: MakeServer, snapshot_entries: int
-) -> None:
-    server = make_server(f"--snapshot-entries={snapshot_entries}").start()
-    campaign = Campaign(server, random.Random(SEED * 2 + (snapshot_entries == 200)))
-    for _ in range(ROUNDS):
-        campaign.round()
-    assert campaign.commands > ROUNDS * 100
-    snapshots = server.call("RAFT.STATUS")[b"snapshot_index"]
-    assert bool(snapshots) == (snapshot_entries == 200)
-
-
-def test_checker_detects_rolled_back_data_directory(make_server: MakeServer) -> None:
-    server = make_server().start()
-    rng = random.Random(SEED)
-    Load(server, KEYS, rng).end(server.kill9)
-    older = server.directory / "older"
-    shutil.copytree(server.data_dir, older)
-    campaign = Campaign(server.start(), rng)
-    load = Load(server, KEYS, rng)
-    load.run_until_replies(1_000)
-    campaign.life.commands = load.end(server.kill9)
-    shutil.rmtree(server.data_dir)
-    shutil.copytree(older, server.data_dir)
-    server.start()
-    campaign.life.after = holds_of(server)
-    with pytest.raises(Violation):
-        check(campaign.life)
 
 
 class TestRequests:

@@ -36,16 +36,12 @@ class Workers:
         self,
         make: Callable[[], Hands],
         after_s: float = AFTER_S,
-        kills: int = 1,
         has_timed_out: Callable[[Any, str], bool] = lambda hands, key: False,
     ) -> None:
-        """kills: the number of times that the leader is killed.
-        has_timed_out: whether the library itself has released a worker's lock, which excuses an overlap.
-        """
+        """has_timed_out: whether the library has released a worker's lock, which excuses an overlap."""
         self._has_timed_out = has_timed_out
         self._make = make
         self._after_s = after_s
-        self._kills = kills
         self._inside: dict[str, dict[Hands, str]] = {key: {} for key in KEYS}
         """The workers that hold each lock, each with an error message if another has joined it."""
         self._mutex = threading.Lock()
@@ -61,7 +57,7 @@ class Workers:
         self._over = threading.Event()
 
     def run(self) -> str:
-        """Run the workers across the leader kills, and return a summary."""
+        """Run the workers while the leader is killed, and return a summary."""
         threads = [
             threading.Thread(target=self._work, args=[KEYS[number % len(KEYS)]], daemon=True)
             for number in range(WORKERS)
@@ -69,10 +65,9 @@ class Workers:
         for thread in threads:
             thread.start()
         self._go_on("before")
-        for _ in range(self._kills):
-            ask("kill leader")
-            time.sleep(self._after_s)
-            self._go_on("after")
+        ask("kill leader")
+        time.sleep(self._after_s)
+        self._go_on("after")
         self._over.set()
         for thread in threads:
             thread.join(PATIENCE_S)
