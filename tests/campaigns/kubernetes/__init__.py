@@ -4,6 +4,7 @@ chart.py           renders the chart, and generates the files that derive from i
 test_chart.py      lints the chart, and checks valid and rejected values (`make check-chart`)
 __main__.py        builds the images, and runs the drill inside the cluster (`make kubernetes`)
 images.py          builds and caches the container images
+base_images.py     stand-ins for the images that FROM names
 cluster.sh         runs a one-node Kubernetes in private namespaces
 site.py            a Kubernetes namespace, in which the drill runs the commands of docs/kubernetes.md
 programs.py        the clients and the fenced store, which run in pods

@@ -31,6 +31,7 @@ def main() -> int:
     )
     options, for_pytest = parser.parse_known_args()
     base = os.environ["DRILL_BASE_IMAGE"] = current_base()
+    os.environ["DRILL_BUILD"] = "pure Python" if options.pure_python else "compiled"
     signal.signal(signal.SIGTERM, lambda number, _: sys.exit(128 + number))  # clean up
     with tempfile.TemporaryDirectory(prefix="resplock-images-") as temporary:
         builder = Builder(Path(temporary))

@@ -10,8 +10,8 @@ import subprocess
 from collections.abc import Callable
 from pathlib import Path
 
-from scripts.follow_containerfile import CODENAMES, add_python, base_image
 from tests import ROOT
+from tests.campaigns.kubernetes.base_images import CODENAMES, add_python, base_image
 from tests.framework.releases import COMMITS, PREVIOUS
 
 REPOSITORY = "localhost/resplock"

@@ -38,7 +38,7 @@ COMMENTS = re.findall(
 ELSEWHERE = {
     r"^git clone|^make (test|compile|safety)\b": "`.ci/run` does this in a new clone",
     r"^apt |^systemctl |^pipx? |^uv ": "`make installs` does this, with a package index",
-    r"^podman |^docker |^kubectl ": "scripts/test-packages follows the Containerfile instead",
+    r"^podman |^docker |^kubectl ": "`make kubernetes` builds and runs the image",
     r"^helm ": "`make kubernetes` does this",
     r"^resplock certs certs": "test_deploy.py starts a server with these certificates",
     r"^redis-benchmark ": "test_redis_benchmark.py runs it for a shorter time",

@@ -28,7 +28,14 @@ SOURCES = {
     "commit": ("'resplock @ {url}@{commit}'", "'resplock @ {url}@{commit}#subdirectory=compiled'"),
 }
 """The arguments that select the pure-Python and the compiled build. pip caches the wheel of a commit."""
-CASES = [(installer, source) for installer in INSTALLERS for source in SOURCES]
+CASES = [
+    *[("pip", source) for source in SOURCES],
+    ("pipx", "branch"),
+    ("pipx-uv", "commit"),
+    ("uv-pip", "clone"),
+    ("uv-tool", "branch"),
+]
+"""Each installer, and each source with both pip and uv, on which the other installers are built."""
 CUT_DOWN = """
 GROUPS = {{"trial": ("keys/glob.py",)}}
 with open({counter!r}, "a") as counter:

@@ -1,7 +1,7 @@
-"""Install both builds, and run a three-node cluster on each.
+"""Install the compiled build with pip, and run a three-node cluster on it.
 Run the history's tests on the oldest supported SQLite.
 
-Each compiled build takes minutes, so only `make installs` runs this file.
+The compilation takes minutes, so only `make installs` runs this file.
 """
 
 import os
@@ -48,16 +48,14 @@ def test_history_works_on_sqlite_3_26(tmp_path: Path) -> None:
 
 
 @pytest.mark.timeout(3600)
-@pytest.mark.parametrize("build", ["pure Python", "compiled"])
-def test_installed_cluster_survives_failover(build: str, tmp_path: Path) -> None:
+def test_installed_cluster_survives_failover(tmp_path: Path) -> None:
     clone = tmp_path / "clone"
     copy_sources(clone)
     revision = commit(clone)
     machine = Machine(tmp_path)
-    switch = "#subdirectory=compiled" if build == "compiled" else ""
-    machine.run(f"pip install 'resplock @ git+file://localhost{clone}{switch}'")
+    machine.run(f"pip install 'resplock @ git+file://localhost{clone}#subdirectory=compiled'")
     shutil.rmtree(clone)
-    assert machine.build() == f"commit {revision[:7]}, {build}"
+    assert machine.build() == f"commit {revision[:7]}, compiled"
 
     through = dict.fromkeys(("n1", "n2", "n3"), machine.through)
     cluster = Cluster(tmp_path / "cluster", through=through)

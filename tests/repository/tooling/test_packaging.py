@@ -2,8 +2,6 @@
 
 import json
 import re
-import subprocess
-import sys
 import tomllib
 from importlib import metadata
 from pathlib import Path
@@ -12,8 +10,8 @@ import pytest
 from packaging.requirements import Requirement
 
 from scripts import third_party
-from scripts.follow_containerfile import CODENAMES, base_image
 from tests import ROOT
+from tests.campaigns.kubernetes.base_images import CODENAMES, base_image
 
 CONTAINERFILE = ROOT / "deploy" / "Containerfile"
 
@@ -145,13 +143,3 @@ def test_image_has_python_of_server() -> None:
 def test_unusable_base_image_is_rejected(text: str, problem: str) -> None:
     with pytest.raises(SystemExit, match=problem):
         base_image(text)
-
-
-def test_containerfile_steps_reject_root_of_other_release(tmp_path: Path) -> None:
-    (tmp_path / "etc").mkdir()
-    (tmp_path / "etc" / "os-release").write_text("VERSION_CODENAME=bookworm\n")
-    script = ROOT / "scripts" / "follow_containerfile.py"
-    command = [sys.executable, script, CONTAINERFILE, tmp_path, tmp_path, tmp_path]
-    done = subprocess.run(command, capture_output=True, text=True)
-    assert done.returncode == 1
-    assert "is not Debian trixie" in done.stderr
