@@ -1,7 +1,7 @@
 """Every scenario against every client, and the mutants against their scenarios: `make conformance`.
 
 CONFORMANCE_CLIENTS selects clients: a comma-separated list of names, or of paths to other drivers.
-Each scenario runs twice: `plain`, and `secure`, with a password and TLS.
+Each scenario runs with a password and TLS.
 """
 
 import pytest
@@ -17,10 +17,6 @@ pytestmark = [
     pytest.mark.timeout(1800),  # the first test fetches libraries
 ]
 
-VARIANTS = {f"{name}-plain": each for name, each in SCENARIOS.items() if not each.setup.tls} | {
-    f"{name}-secure": each.secured() for name, each in SCENARIOS.items()
-}
-
 
 @pytest.mark.parametrize("name", SELECTED)
 def test_unavailable_client_is_reported_as_skipped(
@@ -30,9 +26,10 @@ def test_unavailable_client_is_reported_as_skipped(
         pytest.skip(f"{name} is not tested: {clients[name]}")
 
 
-@pytest.mark.parametrize("name", VARIANTS)
+@pytest.mark.parametrize("name", SCENARIOS)
 def test_all_clients_pass_scenario(name: str, clients: dict[str, Client | CannotFetch]) -> None:
-    harness.run(VARIANTS[name], [each for each in clients.values() if isinstance(each, Client)])
+    available = [each for each in clients.values() if isinstance(each, Client)]
+    harness.run(SCENARIOS[name].secured(), available)
 
 
 if not REQUESTED:

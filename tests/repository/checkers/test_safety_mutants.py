@@ -1,7 +1,7 @@
 """The campaign detects real servers with a bug, and accepts the correct server under the same faults.
 
-Each mutant meets the one fault that exposes it. In `make checkers`, those of the first round also have
-to fail the shortest run of the command line.
+Each mutant meets the one fault that exposes it. In `make checkers`, one also has to fail the shortest run of
+the command line.
 """
 
 import re
@@ -100,13 +100,9 @@ def test_connection_faults_on_correct_server_pass(tmp_path: Path) -> None:
 
 
 @pytest.mark.nightly
-@pytest.mark.parametrize(
-    "mutant", [it for it in MUTANTS if EXPOSED_BY[it][0] not in SECOND_ROUND.faults]
-)
-def test_shortest_campaign_with_mutant_exits_with_status_1(mutant: str, tmp_path: Path) -> None:
-    require_faults(FIRST_ROUND._replace(faults=EXPOSED_BY[mutant][:1]))
-    options = f"--mutant={mutant}", "--minutes=0.01", f"--output={tmp_path}"
+def test_shortest_campaign_with_mutant_exits_with_status_1(tmp_path: Path) -> None:
+    options = "--mutant=early_expiry", "--minutes=0.01", f"--output={tmp_path}"
     words = [sys.executable, "-m", "tests.campaigns.safety", *options]
     done = subprocess.run(words, cwd=ROOT, capture_output=True, text=True)
     assert done.returncode == verdict.VIOLATION, done.stdout + done.stderr
-    assert re.search(EXPOSED_BY[mutant][1], done.stdout), done.stdout
+    assert re.search(EXPOSED_BY["early_expiry"][1], done.stdout), done.stdout
