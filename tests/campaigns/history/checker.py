@@ -21,6 +21,8 @@ TOLERANCE = 0.05
 _ROUNDING_MS = 3
 _MINUTE_MS = 60_000
 _LISTED_WAIT_MS = 1_000
+_SERVER_REASONS = {"expired": ("shortened", "slow-disk"), "deleted": ("replaced",)}
+"""The reasons that the server may give for each end. The journal cannot tell whether one applies."""
 _REPLICATED = ("acquired_at", "renewed_at", "ended_at", "end", "end_index", "end_version")
 """The fields of an ended hold on which all nodes must agree."""
 
@@ -44,6 +46,10 @@ def require(condition: object, rule: str, problem: str, *evidence: object) -> No
 
 def masked(owner: str) -> str:
     return f"{owner[: min(4, len(owner) // 4)]}#{hashlib.sha256(owner.encode()).hexdigest()[:16]}"
+
+
+def possible_reasons(end: str) -> tuple[str | None, ...]:
+    return (REASON,) if end == "broken" else (None, *_SERVER_REASONS.get(end, ()))
 
 
 class Checker:
@@ -208,7 +214,7 @@ class Checker:
         is_by_operator = end in ("broken", "deleted")
         by = OPERATOR if is_by_operator else None
         expect((record["by_user"], record["by_client_name"]) == (by, by), "wrong `by`")
-        expect(record["reason"] == (REASON if end == "broken" else None), "wrong reason")
+        expect(record["reason"] in possible_reasons(end), "wrong reason")
         life = Span(attempt.acquire.sent, span.high)
         if journal.is_stable(life):
             held = Span(span.low - attempt.acquire.span.high, life.high - life.low)
