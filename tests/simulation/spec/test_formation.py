@@ -153,3 +153,10 @@ def test_mutant_fails_replay(name: str, monkeypatch: pytest.MonkeyPatch) -> None
     with pytest.raises(Divergence):  # noqa: PT012 (any run may detect it)
         for events in runs:
             Replay().run(events)
+
+
+@pytest.mark.standard
+def test_every_mutant_applies() -> None:
+    for mutant in (*filter(None, (each.mutant for each in SCENARIOS.values())), *RULES.values()):
+        with pytest.MonkeyPatch.context() as patch:
+            mutant(patch)

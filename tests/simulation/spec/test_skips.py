@@ -186,3 +186,13 @@ def test_mutant_of_rule_fails_replay(name: str, monkeypatch: Patch) -> None:
     edit_source(monkeypatch, *RULE_MUTANTS[name])
     with pytest.raises(AssertionError, match=r"in the model|decides differently|must not be used"):
         replay_legal_runs()
+
+
+@pytest.mark.standard
+def test_every_mutant_applies() -> None:
+    for mutant in filter(None, (each.mutant for each in SCENARIOS.values())):
+        with pytest.MonkeyPatch.context() as patch:
+            mutant(patch)
+    for edit in RULE_MUTANTS.values():
+        with pytest.MonkeyPatch.context() as patch:
+            edit_source(patch, *edit)

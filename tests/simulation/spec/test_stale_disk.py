@@ -255,3 +255,10 @@ def test_mutant_fails_replay_of_legal_runs(
     runs = runs_to_witnesses()
     mutate(monkeypatch)
     assert any(isinstance(narrate(events)[1], Mismatch) for events in runs)
+
+
+@pytest.mark.standard
+def test_every_mutant_applies() -> None:
+    for mutate in RULE_MUTANTS:
+        with pytest.MonkeyPatch.context() as patch:
+            mutate(patch)

@@ -41,13 +41,14 @@ def python_0_6_0(directory: Path) -> Client:
     return client._replace(command=["env", path, sys.executable, "-P", *client.command[1:]])
 
 
-def go_without_deadline_check(directory: Path) -> Client:
+def remove_go_deadline_check(directory: Path) -> Path:
+    """Return a copy of the Go SDK that returns locks after their deadline."""
     sdk = shutil.copytree(go_toolchain.SDK, directory / "sdk")
     source = (sdk / "acquire.go").read_text()
     check = "if time.Until(lock.deadline()) > 0 {"
     assert source.count(check) == 1, "the code that this mutant changes has moved"
     (sdk / "acquire.go").write_text(source.replace(check, "if true {"))
-    return go_client.build(directory, sdk)
+    return sdk
 
 
 def typescript_0_6_0(directory: Path) -> Client:
@@ -78,7 +79,7 @@ CONTROLS = {
         {Rule.NO_ORPHAN},
     ),
     "go_returns_expired_lock": Control(
-        go_without_deadline_check,
+        lambda directory: go_client.build(directory, remove_go_deadline_check(directory)),
         "slow_grant",
         "freeze_reply of LOCK.RENEW",
         {Rule.MUTUAL_EXCLUSION, Rule.TOKENS_RISE},
