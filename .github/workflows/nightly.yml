@@ -12,14 +12,11 @@ jobs:
       matrix:
         # tests/repository/tooling/test_catalog.py checks that each gate is in one job, and that no job is too long.
         gates:
-          - sim sim-client sim-joining sim-pipelines checkers explore spec
-          - slow macos safety overload holders bench-endurance upgrades history access
-          - conformance deployments
-          - compat-production compat redis-suites recipes python-versions
-          - compat-redisson
-          - lowest-versions arm64
+          - compile sim sim-client sim-joining sim-pipelines checkers explore spec
+          - slow safety overload holders bench-endurance upgrades history access
+          - conformance deployments python-versions recipes
+          - compat-production compat redis-suites lowest-versions arm64
           - drills kubernetes
-          - installs
     uses: ./.github/workflows/gates.yml
     with:
       command: make nightly ARGS='${{ matrix.gates }}'

@@ -1,5 +1,5 @@
-# Builds and smoke-tests the packages of a tag, and stores them as artifacts. It publishes nothing.
-name: Release artifacts
+# Runs the release check on a tag, and stores the packages in the artifact `packages`. It publishes nothing.
+name: Release check
 
 on:
   push:
@@ -7,8 +7,13 @@ on:
   workflow_dispatch:
 
 jobs:
-  packages:
+  release:
+    strategy:
+      fail-fast: false
+      matrix:
+        # tests/repository/tooling/test_catalog.py compares these with the catalog.
+        part: [server, clients, long-tests, campaigns, packages]
     uses: ./.github/workflows/gates.yml
     with:
-      command: make release-check ARGS='compile-release smoke-packages'
-      artifact: packages
+      command: make release-check ARGS=${{ matrix.part }}
+      artifact: ${{ matrix.part }}

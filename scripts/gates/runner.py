@@ -65,11 +65,10 @@ class Runner:
         skips = reports.unexpected_skips(output)
         for skip in skips:
             print(f"unexpected skip: {skip}")
-        failed = "FAILED (informational)" if gate.is_informational else "FAILED"
         if exit_status:
-            status = f"{failed} with status {exit_status}; see {output / 'log'}"
+            status = f"FAILED with status {exit_status}; see {output / 'log'}"
         elif skips:
-            status = f"{failed}: a skip is not in the catalog's EXPECTED_SKIPS"
+            status = "FAILED: a skip is not in the catalog's EXPECTED_SKIPS"
         else:
             status = "passed"
         result = Result(not exit_status and not skips, status, duration_s, commit)

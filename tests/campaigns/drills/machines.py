@@ -28,9 +28,13 @@ def skip_reason() -> str:
         return reason
     if not _SYSTEMD.exists():
         return "the package systemd is missing"
-    groups = _control_groups()
-    can_write = groups is not None and os.access(groups, os.W_OK)
-    return "" if can_write else "there are no control groups of version 2 for systemd"
+    return "there are no control groups of version 2 for systemd" if lacks_control_groups() else ""
+
+
+def lacks_control_groups() -> bool:
+    """Return whether this host, or its container runtime, gives systemd no hierarchy to write to."""
+    groups = _control_groups() if Path("/proc/mounts").exists() else None
+    return groups is None or not os.access(groups, os.W_OK)
 
 
 def _control_groups() -> Path | None:

@@ -4,11 +4,13 @@ import random
 
 import pytest
 
+from tests.campaigns.drills import machines
 from tests.campaigns.drills.programs import Resource
 from tests.campaigns.drills.site import Site, step
 
 
-@pytest.mark.nightly
+@pytest.mark.timing
+@pytest.mark.skipif(machines.lacks_control_groups(), reason="the host has no writable cgroup v2")
 def test_password_rotation_causes_no_client_errors(site: Site, rng: random.Random) -> None:
     with site.load(rng) as load, site.no_outage(load):
         site.type("n1", step("users.md", "ACL SETUSER shipping '>a-new-password'"))

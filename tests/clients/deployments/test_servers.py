@@ -48,7 +48,10 @@ def check(make_server: MakeServer, ports: Ports, tmp_path: Path) -> Check:
     return run
 
 
-@pytest.mark.parametrize("name", DEPLOYMENTS)
+@pytest.mark.parametrize(
+    "name",
+    [pytest.param(it, marks=pytest.mark.standard if it == "uwsgi" else ()) for it in DEPLOYMENTS],
+)
 def test_lock_released_before_fork(check: Check, name: str) -> None:
     check(name, keeps_startup_lock=False)
 

@@ -24,6 +24,7 @@ def test_cron_job_runs_once_despite_clock_skew(site: Site) -> None:
     assert site.noted == [BEGUN, ENDED]
 
 
+@pytest.mark.standard
 def test_cron_job_is_taken_over_when_host_dies(site: Site) -> None:
     command = quick(cron_command("nightly"))
     site.program("nightly-job", WORK)

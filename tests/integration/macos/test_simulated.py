@@ -1,4 +1,4 @@
-"""The server, the commands, the fixtures and the fast tier, in processes that simulate macOS."""
+"""The server, the commands, the fixtures and some fast tests, in processes that simulate macOS."""
 
 import signal
 import subprocess
@@ -145,7 +145,6 @@ def test_failover(resplock_cluster):
 
 
 def test_fast_tests_that_depend_on_platform_pass() -> None:
-    """`make macos` runs the whole tier."""
     assert_pytest_passes(
         ROOT,
         "--tier=fast",

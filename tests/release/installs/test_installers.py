@@ -123,7 +123,10 @@ def test_installer_switches_between_pure_and_compiled_builds(
     assert machine.run(f"git -C {clone} status --porcelain") == ""
 
 
-@pytest.mark.parametrize("installer", INSTALLERS)
+@pytest.mark.parametrize(
+    "installer",
+    [pytest.param(it, marks=pytest.mark.standard if it == "uv-pip" else ()) for it in INSTALLERS],
+)
 def test_installer_replaces_client_package_with_console(
     installer: str, machine: Machine, clone: Path
 ) -> None:

@@ -137,6 +137,7 @@ def test_every_dependency_has_its_lowest_declared_version(bin: Path) -> None:
         assert release[: len(bound.release)] == bound.release, required
 
 
+@pytest.mark.standard
 def test_node_recovers_lock_and_exports_metrics(site: Site) -> None:
     node = site.cluster["n1"]
     token = node.call("LOCK.ACQUIRE", "kept", "me", "TTL", 600_000)[b"version"]

@@ -52,6 +52,16 @@ def test_nodes_have_resources_of_chart():
         assert f"RESPLOCK_{flag[2:].upper().replace('-', '_')}, value: {value} " in manifest
 
 
+@pytest.mark.timing
+@pytest.mark.timeout(300)  # the first run compiles the load generator
+def test_short_run_has_no_errors(tmp_path):
+    security, timeline = Security(tmp_path / "certs"), timeline_of()
+    timeline.cycles = 1_000
+    with runner.chart_cluster(tmp_path, security) as cluster:
+        runner.record(timeline, cluster, runner.generator_command(cluster, security, held=10), 2)
+    assert (len(timeline.samples), timeline.errors, timeline.lost_locks) == (2, 0, 0)
+
+
 @pytest.mark.slow
 @pytest.mark.timeout(300)
 @pytest.mark.parametrize(
@@ -59,7 +69,7 @@ def test_nodes_have_resources_of_chart():
     [
         (("RAFT.TRANSFER",), {"Elections"}),
         (("CONFIG", "SET", "maxmemory", "1mb"), {"Errors"}),
-        pytest.param(("FLUSHALL",), {"Lost locks"}, marks=pytest.mark.standard),
+        (("FLUSHALL",), {"Lost locks"}),
     ],
     ids=["election", "oom", "flush"],
 )

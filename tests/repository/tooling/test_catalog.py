@@ -4,8 +4,10 @@ import os
 import re
 import shlex
 import subprocess
+import sys
 import tomllib
 from collections import Counter
+from collections.abc import Iterable
 from functools import cache
 from pathlib import Path
 
@@ -14,10 +16,12 @@ import yaml
 from packaging.requirements import Requirement
 from packaging.utils import canonicalize_name
 
-from scripts.gates.catalog import CI, NIGHTLY, RELEASE, Gate
+from scripts.gates.catalog import CI, NIGHTLY, RELEASE, RELEASE_PARTS, Gate
 from tests import ROOT
 from tests.campaigns.kubernetes.__main__ import PYTEST as KUBERNETES_PYTEST
 from tests.framework import tiers
+
+pytestmark = pytest.mark.timeout(300)  # some tests start make for every gate
 
 Group = tuple[Path, str]
 """The tests of one tier in one file."""
@@ -25,7 +29,33 @@ NEUTRAL_OPTION = re.compile(r"(?<!\S)((-n|--dist|--timeout)[ =]\w+|-[qsvx]|-rP)(
 """The options that do not select tests."""
 LISTED = re.findall(r"^#   make (\S+)", (ROOT / "Makefile").read_text(), re.MULTILINE)
 """The targets that `make help-all` and `make bench-list` show."""
-GATES = {gate.name: gate for gate in (*RELEASE, *NIGHTLY)}
+GATES = {gate.name: gate for gate in (*CI, *RELEASE, *NIGHTLY)}
+
+CI_CASES = {
+    "access": "campaigns/access/test_matrix.py::test_revocation_holds",
+    "bench-endurance": "repository/bench/test_endurance.py::test_short_run_has_no_errors",
+    "checkers": "repository/checkers/test_checker_agreement.py::test_history_with_killed_leader_is_accepted",
+    "conformance": "clients/conformance/test_python_clients.py::test_python_clients_pass_scenario",
+    "deployments": "clients/deployments/test_servers.py::test_lock_released_before_fork",
+    "drills": "campaigns/drills/test_drills.py::test_password_rotation_causes_no_client_errors",
+    "explore": "simulation/explore/locks/test_alphabets.py::test_short_sequences_break_no_rule",
+    "history": "campaigns/history/test_slice.py::test_server_history_matches_client_journals",
+    "installs": "release/installs/test_installers.py::test_installer_replaces_client_package_with_console",
+    "lowest-versions": "release/lowest_versions/test_smoke.py::test_node_recovers_lock_and_exports_metrics",
+    "recipes": "clients/recipes/test_commands.py::test_cron_job_is_taken_over_when_host_dies",
+    "sim": "simulation/sim/test_simulation.py::test_run_is_deterministic_across_hash_seeds",
+    "sim-client": "simulation/sim/test_python_client.py::test_run_is_deterministic",
+    "sim-joining": "simulation/sim/test_joining.py::test_run_is_deterministic",
+    "sim-pipelines": "simulation/sim/test_pipelines.py::test_run_is_deterministic",
+    "spec": "simulation/spec/test_formation.py::test_legal_runs_replay",
+    "upgrades": "release/upgrades/test_upgrade.py::test_rolling_upgrade_can_be_rolled_back_until_level_rises",
+}
+"""For each suite without a `-slice` gate in CI, a test in CI's tiers that runs one of its real cases."""
+NEED_SPECIAL_HOST = {
+    "arm64": "an x86-64 host that emulates ARM64, with a foreign Debian tree",
+    "kubernetes": "root on Debian 12, for a private Kubernetes and its images",
+}
+"""The suites that CI cannot start, and what they need."""
 
 
 def make(*words: str) -> str:
@@ -83,8 +113,33 @@ def groups_of(gate: Gate) -> list[Group]:
     ]
 
 
-def test_ci_and_nightly_set_run_every_test() -> None:
-    assert all_groups() - {group for gate in (*CI, *NIGHTLY) for group in groups_of(gate)} == set()
+def minutes(gates: Iterable[Gate]) -> int:
+    return sum(gate.budget_minutes for gate in gates)
+
+
+def workflow_matrix(name: str) -> list[str]:
+    """Return the arguments of each job of a workflow."""
+    workflow = yaml.safe_load((ROOT / ".github" / "workflows" / f"{name}.yml").read_text())
+    (values,) = workflow["jobs"][name]["strategy"]["matrix"].values()
+    return values
+
+
+def test_gates_run_every_test() -> None:
+    assert all_groups() - {group for gate in GATES.values() for group in groups_of(gate)} == set()
+
+
+def test_every_long_suite_has_case_in_ci_or_needs_special_host() -> None:
+    suites = {*listed_suites(), *(gate.name for gate in NIGHTLY)} - {"compile", *tiers.TIERS}
+    sliced = [gate.name.removesuffix("-slice") for gate in CI if gate.name.endswith("-slice")]
+    assert sorted([*sliced, *CI_CASES, *NEED_SPECIAL_HOST]) == sorted(suites)
+
+
+def test_cases_of_long_suites_are_in_tiers_of_ci() -> None:
+    cases = {f"tests/{case}" for case in CI_CASES.values()}
+    command = [sys.executable, "-m", "pytest", "--collect-only", "-q", "--tier=fast,standard"]
+    done = subprocess.run([*command, *sorted(cases)], cwd=ROOT, capture_output=True, text=True)
+    assert done.returncode == 0, done.stdout + done.stderr
+    assert cases - {line.partition("[")[0] for line in done.stdout.splitlines()} == set()
 
 
 def test_ci_runs_each_test_of_its_tiers_once() -> None:
@@ -153,7 +208,9 @@ def test_suite_has_one_name_for_its_folder_gate_and_target() -> None:
     suites = listed_suites()
     assert "drills" in suites
     assert set(suites) - folders == set()
-    assert set(suites) - {gate.name for gate in NIGHTLY} == set()
+    assert set(suites) - {gate.name for gate in NIGHTLY} == {
+        "installs"
+    }  # it needs the release build
 
 
 def test_gate_is_named_after_its_tier_or_target() -> None:
@@ -164,16 +221,34 @@ def test_gate_is_named_after_its_tier_or_target() -> None:
 
 
 def test_gate_names_are_unique_and_their_paths_exist() -> None:
-    gates = {*RELEASE, *NIGHTLY}
+    gates = {*CI, *RELEASE, *NIGHTLY}
     assert len(GATES) == len(gates)
+    assert GATES.keys().isdisjoint(RELEASE_PARTS)
     paths = [path for gate in gates for path in re.findall(r"tests/[\w/.]+", gate.command)]
     assert paths
     assert [path for path in paths if not (ROOT / path).exists()] == []
 
 
-def test_release_check_includes_ci_and_fits_its_budget() -> None:
-    assert set(CI) < set(RELEASE)
-    assert sum(gate.budget_minutes for gate in RELEASE if gate.name != "compile-release") <= 150
+def test_checks_fit_their_time_limits() -> None:
+    assert minutes(CI) <= 50
+    assert minutes(NIGHTLY) <= 8 * 60
+    assert [gate.name for gate in NIGHTLY if gate.budget_minutes >= 60] == []
+    assert [name for name, part in RELEASE_PARTS.items() if minutes(part) >= 60] == []
+
+
+def test_release_check_includes_ci_or_whole_suite_of_slice() -> None:
+    others = [gate.name.removesuffix("-slice") for gate in CI if gate not in RELEASE]
+    assert [name for name in others if GATES[name] not in RELEASE] == []
+
+
+def test_every_release_part_tests_release_build() -> None:
+    for part in RELEASE_PARTS.values():
+        first = next(gate for gate in part if gate.name not in ("venv", "fast"))
+        assert first.name == "compile-release"
+
+
+def test_release_workflow_runs_each_part() -> None:
+    assert workflow_matrix("release") == list(RELEASE_PARTS)
 
 
 def test_release_check_runs_slow_tier() -> None:
@@ -181,11 +256,9 @@ def test_release_check_runs_slow_tier() -> None:
 
 
 def test_nightly_workflow_runs_each_gate_within_half_of_job_limit() -> None:
-    workflow = yaml.safe_load((ROOT / ".github/workflows/nightly.yml").read_text())
-    jobs = [job.split() for job in workflow["jobs"]["nightly"]["strategy"]["matrix"]["gates"]]
-    minutes = {gate.name: gate.budget_minutes for gate in NIGHTLY}
-    assert sorted(name for job in jobs for name in job) == sorted(minutes)
-    assert [job for job in jobs if sum(minutes[name] for name in job) > 180] == []
+    jobs = [job.split() for job in workflow_matrix("nightly")]
+    assert sorted(name for job in jobs for name in job) == sorted(gate.name for gate in NIGHTLY)
+    assert [job for job in jobs if minutes(GATES[name] for name in job) > 180] == []
 
 
 def test_only_test_modules_define_tests() -> None:

@@ -60,9 +60,10 @@ def repository(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Repository:
     checks = {
         "ci": (unit, sim),
         "release": (unit, sim, drills),
-        "nightly": (foreign._replace(is_informational=True), sim, drills),
+        "nightly": (foreign, sim, drills),
     }
     monkeypatch.setattr(catalog, "CHECKS", checks)
+    monkeypatch.setattr(catalog, "RELEASE_PARTS", {"one": (unit, sim), "two": (unit, drills)})
     return Repository(tmp_path)
 
 
@@ -78,14 +79,16 @@ def test_only_release_stops_at_failed_gate(
     assert repository.run("ci", "sim", "unit") == (1, ["sim", "unit"])
 
 
-def test_informational_failure_and_overrun_are_only_reported(
+def test_overrun_is_only_reported(
     repository: Repository, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    repository.set_script("foreign", "false")
     assert repository.run("release", "foreign", "sim") == (0, ["foreign", "sim"])
-    printed = capsys.readouterr().out
-    assert "FAILED (informational)" in printed
-    assert "over budget" in printed
+    assert "over budget" in capsys.readouterr().out
+
+
+def test_parts_run_their_gates_once(repository: Repository) -> None:
+    assert repository.run("release", "two") == (0, ["unit", "drills"])
+    assert repository.run("release", "one", "two") == (0, ["unit", "sim", "drills"])
 
 
 def test_list_combines_runs_at_different_commits(
