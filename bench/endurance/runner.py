@@ -16,7 +16,7 @@ from bench.systems.servers import BenchError, cpu_s_of, fetch_go, output_of
 
 NODES = 3
 CHART_MEMORY_MIB = 768
-CHART_FLAGS = ("--disk-size", "972mb", "--initial-token", "clock")
+CHART_FLAGS = ("--disk-size", "972mb")
 
 
 class ChartNode(Node):
