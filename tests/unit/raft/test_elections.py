@@ -401,6 +401,21 @@ def test_leader_steps_down_after_losing_quorum() -> None:
     assert (leader.role, leader.term, leader.leader_id) == (Role.FOLLOWER, 1, None)
 
 
+def test_leader_waits_in_silence_for_followers_that_may_be_syncing() -> None:
+    """Their disks may have slowed down. If they are cut off instead, heartbeats would delay an election."""
+    cluster = Cluster(3, election_ticks=10)
+    leader = cluster.elect("n1")
+    cluster.isolate("n1")
+    cluster.propose("n1")
+    cluster.tick("n1", count=10)
+    heartbeats = len(cluster.sent_messages(Heartbeat))
+    cluster.tick("n1", count=19)
+    assert leader.is_leader
+    assert len(cluster.sent_messages(Heartbeat)) == heartbeats > 0
+    cluster.tick("n1")
+    assert not leader.is_leader
+
+
 def test_without_check_quorum_isolated_leader_stays_and_voters_still_vote() -> None:
     """Voters may ignore candidates only if a leader without a quorum steps down."""
     cluster = Cluster(3, check_quorum=False)

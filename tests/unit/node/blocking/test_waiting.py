@@ -7,8 +7,10 @@ import pytest
 from resplock import limits
 from resplock.node.messages import Results
 from resplock.operations import (
+    AcquireOptions,
     Blocked,
     Disconnect,
+    Exec,
     GetLock,
     Granted,
     InDoubt,
@@ -34,6 +36,7 @@ from tests.unit.node.servers import (
     lose_leadership,
     name,
     release,
+    relink_n2,
     with_degraded_n2,
 )
 
@@ -409,6 +412,21 @@ def test_disconnect_is_retried_after_leader_failure(trio: Trio, lost: str) -> No
     leader = next(trio[each] for each in ("n2", "n3") if trio[each].node.core.is_leader)
     assert Disconnect((second.id,)) in leader.commands()
     assert trio["n2"].node.pending_disconnects == 0
+
+
+@pytest.mark.parametrize("is_transaction", [False, True])
+def test_lost_acquire_of_disconnected_client_is_not_resubmitted(
+    trio: Trio, is_transaction: bool
+) -> None:
+    client = Waiter(trio["n2"], "me")
+    command = acquire("a", options=AcquireOptions(on_close=True, client=client.id))
+    trio["n2"].node.submit(client, [Exec((command,)) if is_transaction else command])
+    trio["n2"].turn()
+    relink_n2(trio)
+    client.leave()
+    trio.pass_time(1_000)
+    assert Disconnect((client.id,)) in trio["n1"].commands()
+    assert holder_of(trio["n1"]) is None
 
 
 def test_disconnect_is_forwarded_in_redirect_mode() -> None:

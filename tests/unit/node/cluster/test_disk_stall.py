@@ -77,6 +77,30 @@ def test_hung_leader_falls_silent_if_transfer_fails(trio: Trio) -> None:
     assert current_leader_id(trio) in ("n2", "n3")
 
 
+def test_leader_whose_transfer_failed_hands_over_in_its_next_stall(trio: Trio) -> None:
+    core = trio["n1"].node.core
+    trio.drops_timeout_now = True
+    hang(trio, "n1")
+    trio.pass_time(TIMEOUT_MS + MARGIN_MS)
+    assert core.transferee is not None
+    recover(trio["n1"])
+    trio.pass_time(4 * TIMEOUT_MS)
+    assert (current_leader_id(trio), core.transferee) == ("n1", None)
+    trio.drops_timeout_now = False
+    hang(trio, "n1")
+    trio.pass_time(TIMEOUT_MS + 2 * MARGIN_MS)
+    assert current_leader_id(trio) in ("n2", "n3")
+
+
+def test_leader_does_not_transfer_to_disks_that_stall_just_after_its_own(trio: Trio) -> None:
+    assert [type(result) for result in hang(trio, "n1").take()] == [Granted]
+    trio.pass_time(MARGIN_MS)
+    later = hang(trio, "n2", "n3")
+    trio.pass_time(TIMEOUT_MS + MARGIN_MS)
+    assert (later.take(), stalled_ids(trio)) == ([], ["n1", "n2", "n3"])
+    assert (current_leader_id(trio), trio["n1"].node.core.transferee) == ("n1", None)
+
+
 def test_leadership_stays_if_all_disks_stall_together(trio: Trio) -> None:
     caller = hang(trio, "n1", "n2", "n3")
     trio.pass_time(2 * trio["n1"].settings.outage_ms)

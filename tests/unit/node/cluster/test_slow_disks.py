@@ -124,6 +124,16 @@ def test_one_stall_of_all_disks_delays_failover_only_briefly(
     assert trio["n2"].node.disks.grace_ms(NodeId("n1")) == grace_ms
 
 
+def test_slow_followers_wait_for_leader_that_has_yet_to_announce_slow_sync(trio: Trio) -> None:
+    followers = [trio["n2"], trio["n3"]]
+    for follower in followers:
+        sync(follower, 600)
+    trio.pass_time(100)
+    trio.isolated = {"n1"}
+    trio.pass_time(2 * limits.ELECTION_TIMEOUT_MS_DEFAULT + 100)
+    assert [follower.node.core.leader_id for follower in followers] == ["n1", "n1"]
+
+
 # --- handovers ------------------------------------------------------------------------------------
 
 

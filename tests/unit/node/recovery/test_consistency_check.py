@@ -35,6 +35,23 @@ def test_consistent_nodes_form_one_group() -> None:
     assert finding.diverged == ()
 
 
+def test_digest_is_sent_again_after_reconnect_that_only_its_sender_notices(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    trio, senders = trio_with_checks(), []
+    checker, follower = trio["n1"].node.recovery.checker, trio["n2"].node
+    with monkeypatch.context() as losing:
+        losing.setattr(type(checker), "on_digest", lambda self, id, reply: senders.append(id))
+        pass_until(trio, lambda: "n2" in senders)
+    assert checker.is_running
+    received = []
+    monkeypatch.setattr(type(checker), "on_digest", lambda self, id, reply: received.append(id))
+    follower.link_down(NodeId("n1"))
+    follower.link_up(NodeId("n1"), trio["n1"].incarnation, levels.NEWEST)
+    trio.pass_time(100)
+    assert received == ["n2"]
+
+
 def test_idle_cluster_logs_nothing_between_checks() -> None:
     trio = trio_with_checks()
     next_check_result(trio)

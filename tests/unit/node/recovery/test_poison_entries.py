@@ -56,6 +56,23 @@ def get_set(key: str) -> SetString:
     return SetString(name(key), b"2", returns_old_value=True)
 
 
+def test_failure_report_from_before_skip_does_not_justify_next_skip(bug: Bug) -> None:
+    """n3 could apply the second command, but is slow to learn that the first one was skipped."""
+    trio = trio_with(bug)
+    bug.strikes = {"n1", "n2"}
+    caller = Caller()
+    trio["n1"].node.submit(caller, [WORSE, POISON])
+    while not all(each.node.recovery.health.failure for each in trio.servers.values()):
+        trio.pass_time(TICK_MS)
+    assert skip_count(trio) == 0
+    trio.drops_entries_to = {"n3"}
+    trio.pass_time(10_000)
+    assert skip_count(trio) == 1
+    trio.drops_entries_to = set()
+    pass_until(trio, lambda: are_healthy(trio))
+    assert all(each.node.table.locks.get(POISON.name) for each in trio.servers.values())
+
+
 def test_two_failing_commands_in_one_entry_are_both_skipped(bug: Bug) -> None:
     """n3 can apply the first one, and retries once that is skipped."""
     trio = trio_with(bug)

@@ -478,6 +478,19 @@ def test_ping_gets_no_reply_if_lease_has_expired_since_last_turn(
     assert (client.take(), client.open) == ([], False)
 
 
+def test_repeated_registration_does_not_extend_lease(
+    server: FakeServer, client: FakeClient
+) -> None:
+    for now_ms in (0, limits.NODE_GONE_MS // 2):
+        client.send(array(b"CLIENT", b"ALIVE", b"0", b"me"))
+        server.loop.run()
+        server.engine.node.connection_lease.start_turn(now_ms)
+    assert client.take() == [b"OK", b"OK"]
+    server.engine.now_ms = limits.NODE_GONE_MS
+    client.send(PING)
+    assert (client.take(), client.open) == ([], False)
+
+
 @pytest.mark.parametrize("command", [WAIT, ONCLOSE])
 def test_wait_and_onclose_get_busy_when_disconnect_queue_is_full(
     server: FakeServer, client: FakeClient, command: bytes

@@ -1,4 +1,4 @@
-"""The parts of --auto-join that the joining simulator does not reach: races, files and settings."""
+"""The parts of --auto-join that the joining simulator rarely or never reaches: races, files and settings."""
 
 from pathlib import Path
 from typing import Any
@@ -9,6 +9,7 @@ from msgspec.structs import replace
 from resplock.cluster.addresses import Address, parse_cluster
 from resplock.config import Settings, resolve_settings
 from resplock.errors import ConfigError, StorageError
+from resplock.node.initial_token import clock_token
 from resplock.raft import configurations
 from resplock.raft.configurations import ChangeRejection, blocked_ids, validate_change
 from resplock.raft.entries import Configuration, Entry, EntryKind, HardState, Member
@@ -23,7 +24,7 @@ from resplock.server.membership.rivals import RivalCheck
 from resplock.server.peers import Hello, Identity, handshake
 from resplock.server.peers.handshake import ConnectionKind, JoinReport
 from resplock.types import NodeId
-from tests.unit.node.servers import Caller, Server, acquire, member_of
+from tests.unit.node.servers import UNIX_MS, Caller, Server, acquire, member_of
 from tests.unit.server.disk.tools import opened
 
 pytestmark = pytest.mark.standard
@@ -82,6 +83,14 @@ class TestVerification:
             assert server.node.not_ready_reason is not None
         run_round(server, auto_join, reply(n2), reply(N3))
         assert server.node.not_ready_reason is None
+
+    def test_unreachable_node_blocks_restored_node(self) -> None:
+        server, auto_join = alone()
+        for _ in range(3):
+            auto_join.start_round()
+            auto_join.finish_round({"n2": reply(N2), "n3": "timed out"})
+            server.settle()
+        assert server.node.not_ready_reason is not None
 
     def test_empty_node_that_does_not_list_restored_node_blocks_it(self) -> None:
         """That node could form a cluster without asking the restored one."""
@@ -166,6 +175,12 @@ class TestRivals:
         yielded = self.restart(ignored_id="c").report()
         assert not self.waits(rivals, reply(N2), reply(N3, "other", service=yielded))
 
+    @pytest.mark.parametrize("is_serving", [True, False])
+    def test_waiting_node_yields_to_cluster_that_serves(self, is_serving: bool) -> None:
+        rivals, service = self.restart(), handshake.ServiceReport(is_serving, quorum=1)
+        assert self.waits(rivals, reply(N2), reply(N3, "other", service=service))
+        assert rivals.report().has_yielded == is_serving
+
     def test_ignored_cluster_does_not_displace_another_rival(self) -> None:
         rivals, service = self.restart("other", Rivalry("third")), handshake.ServiceReport(True)
         assert self.waits(rivals, reply(N2), reply(N3, "other", service=service))
@@ -201,6 +216,17 @@ class TestRivals:
         first, again, new = (each.version for each in caller.take())
         assert (again == first) == has_served
         assert new > server.node.token_floor > first
+
+    def test_restarted_sole_voter_raises_tokens_to_clock(self) -> None:
+        """Its disk may be an old copy, from before its latest grants."""
+        server = Server().lead()
+        server.do(acquire("a"))
+        rivals = RivalCheck(server.node, lambda _: None)
+        auto_join = AutoJoin(server.node, N1, LISTED, lambda _: None, rivals, is_enabled=False)
+        auto_join.start("c-clock", server.unix_ms, was_verified=True, is_restart=True)
+        server.pass_time(200)
+        [granted] = server.do(acquire("b"))
+        assert granted.version >= clock_token(UNIX_MS)
 
     def test_ignore_cluster_needs_auto_join(self) -> None:
         with pytest.raises(ConfigError, match="--auto-join"):
@@ -248,7 +274,50 @@ class TestAddition:
             assert validate_change(removed, combined) is ChangeRejection.REMOVED
 
 
+class TestRemovedId:
+    """n3 was removed, and n2 is a learner."""
+
+    def leader(self) -> tuple[Server, AutoJoin]:
+        server, auto_join = alone()
+        for _ in range(2):
+            run_round(server, auto_join, reply(N2), reply(N3))
+        core = server.node.core
+        for change, argument in (
+            (configurations.with_learner, N2),
+            (configurations.with_learner, N3),
+            (configurations.without_member, N3.id),
+        ):
+            core.propose_configuration(change(core.configuration, argument))
+            server.settle()
+        assert blocked_ids(core.configuration) == ("n3",)
+        return server, auto_join
+
+    def test_listed_node_is_not_added_again_with_empty_disk(self) -> None:
+        server, auto_join = self.leader()
+        run_round(server, auto_join, reply(member_of("n3", "wiped"), "c", asks_to_join=True))
+        assert server.node.core.configuration.learners == (N2,)
+
+    def test_id_is_unblocked_once_no_member_lists_it(self) -> None:
+        server, auto_join = self.leader()
+        auto_join.listed = LISTED[:2]
+        run_round(server, auto_join, reply(N2, "c", listed=("n1", "n2", "n3")))
+        assert blocked_ids(server.node.core.configuration) == ("n3",)
+        run_round(server, auto_join, reply(N2, "c", listed=("n1", "n2")))
+        assert blocked_ids(server.node.core.configuration) == ()
+
+
 class TestDiscardingData:
+    @pytest.mark.parametrize(("removed", "discards"), [(N1, True), (member_of("n1", "old"), False)])
+    def test_node_that_is_listed_again_discards_only_data_of_removed_server(
+        self, removed: Member, discards: bool
+    ) -> None:
+        server = Server(("n1", "n2", "n3"))
+        auto_join = start(server, [True])
+        without = configurations.without_member(Configuration(voters=(removed, N2)), N1.id)
+        tombstones = configurations.with_unlisted(without, "n1").removed
+        run_round(server, auto_join, reply(N2, "c", listed=("n1", "n2"), tombstones=tombstones))
+        assert auto_join.must_discard_data == discards
+
     @pytest.mark.parametrize("step", ["create_log", "_new_identity", "sync_directory"])
     def test_crash_never_leaves_empty_log_with_old_uuid(
         self, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, step: str

@@ -635,3 +635,11 @@ def test_list_is_complete_despite_concurrent_listings(state: State) -> None:
         listed += [info.name for info in again.locks]
         cursor = again.cursor
     assert listed == names
+
+
+def test_node_gone_keeps_holds_of_current_incarnation(state: State) -> None:
+    for life, name in ((1, A), (2, B)):
+        options = AcquireOptions(on_close=True, client=client(1, life=life))
+        state.run(Acquire(name, b"me", 0, options=options))
+    state.run(NodeGone(NodeId("n1"), incarnation=2))
+    assert [name for name, _ in state.table.locks] == [B]

@@ -1,8 +1,10 @@
-"""The users that a node enforces after it has rebuilt its state."""
+"""The users that a node enforces while its state is behind its log."""
 
 import pytest
 
+from resplock.errors import CommandError
 from resplock.operations import AclSetUser, User
+from resplock.resp.commands import find
 from resplock.server.clients.access_control.auth import Authenticator
 from resplock.server.clients.access_control.enforcement import Enforcement
 from resplock.server.clients.access_control.startup_gate import StartupGate
@@ -34,4 +36,34 @@ def test_rebuild_does_not_revive_revoked_password(
     trio.pass_time(200)
     assert (bool(gate), auth.get(b"u").passwords) == (is_starting, ("old",))
     enforcement.on_users_changed()
+    assert auth.get(b"u").passwords == ("new",)
+
+
+def test_status_login_waits_until_users_include_refilled_log(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """A node has lost a user change with its last entry, and gets the entry again between two polls."""
+    trio = led_by_n1()
+    leader, node, login = trio["n1"].node, trio["n2"].node, find([b"AUTH", b"u", b"old"])
+    leader.submit(Caller(), [AclSetUser(User(b"u", passwords=("old",)), 0)])
+    trio.pass_time(200)
+    trio.drops_entries_to = {"n2"}
+    change = AclSetUser(User(b"u", passwords=("new",)), leader.table.users.changed_at)
+    leader.submit(Caller(), [change])
+    trio.pass_time(200)
+    auth = Authenticator(lambda: node.table.users, "", print)
+    gate = StartupGate(node, auth, lambda: None)
+    node.core.is_degraded = node.core.is_suspended = True
+    monkeypatch.setattr(type(node), "is_caught_up", False)
+    marker = UsersMarker(None, lambda _: None)
+    marker.record(has_default=False, is_restored=False, index=leader.table.users.changed_at)
+    Enforcement(node, auth, gate, marker, lambda: None, pytest.fail).start()
+    assert gate.poll()
+    trio.drops_entries_to = set()
+    trio.pass_time(1000)
+    assert (node.is_log_caught_up, auth.get(b"u").passwords) == (True, ("old",))
+    with pytest.raises(CommandError, match="lost a change"):
+        gate.check(login)
+    assert gate.poll()
+    gate.check(login)
     assert auth.get(b"u").passwords == ("new",)

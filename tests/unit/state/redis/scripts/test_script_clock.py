@@ -49,6 +49,11 @@ def run():
     return run
 
 
+def test_replicas_get_same_time(run) -> None:
+    other = Run()
+    assert other.ask(TIME) == run.ask(TIME)
+
+
 def test_time_ignores_forward_clock_jump(run) -> None:
     before_ms = run.ask(TIME)
     run.jump(HOUR_MS)
