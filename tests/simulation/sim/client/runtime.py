@@ -17,7 +17,7 @@ import redis.backoff
 from redis.asyncio import Connection
 
 from resplock.client import lock_base, locks
-from resplock.client.protocol import effects
+from resplock.client.protocol import effects, logs
 from resplock.client.protocol.effects import Dependencies, Effect, LockMutex, Send, Sleep, Steps
 from resplock.client.protocol.hold import Hold
 from resplock.client.runtime import leader, naming
@@ -125,6 +125,9 @@ def simulated_client(cluster: Cluster) -> Iterator[None]:
         cluster.coverage["moved to leader"] += has_moved
         return has_moved
 
+    # A warning starts a thread, unless an earlier run in this process has used up its rate limit.
+    logs.failover.reset()
+    logs.failed_renewal.reset()
     with (
         simulated_threads(world.rng("threads"), lambda loop: list(cluster.apps).index(loop)),
         pytest.MonkeyPatch.context() as patch,
