@@ -33,9 +33,6 @@ class NodeSettings(msgspec.Struct, frozen=True):
     memory_limit: MemoryLimit | None = None
     """The initial `maxmemory`; None to announce nothing. It reaches `apply` only through the log; see
     `memory_limits`."""
-    announces_losses: bool = True
-    """Whether a leader sends its commit index immediately after a lock has expired or was broken. This
-    affects only latency, which the simulator checks by running with both values."""
     log_interval_bytes_max: int = limits.MEMORY_LIMIT_BYTES_MAX
     """The most bytes to log between two snapshots, so that the log fits on the disk. A stuck node also
     receives only about this much after the entry that it cannot apply."""

@@ -200,7 +200,7 @@ class TurnDriver:
         """
         node = self._node
         losses = node.table.totals.expired + node.table.totals.broken
-        if losses == self._announced_losses or not node.settings.announces_losses:
+        if losses == self._announced_losses:
             return False
         self._announced_losses = losses
         node.core.announce_commit()

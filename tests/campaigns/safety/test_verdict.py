@@ -20,7 +20,7 @@ from tests.campaigns.safety.results import (
     SystemResult,
 )
 from tests.simulation.sim import campaign
-from tests.simulation.sim.simulation import Report
+from tests.simulation.sim.report import Report
 
 TWICE = DoubleGrant("long/1", inf, Grant("a", 7, 2.0, 2.1), Grant("b", 7, 4.9, 5.0))
 PROVED_LESS = "this run proved less"
@@ -210,15 +210,14 @@ class TestReport:
 class TestSimulatorOutput:
     @pytest.mark.parametrize("failed", [[], [6]])
     def test_finished_simulator_output_yields_failed_seeds_and_totals(
-        self, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture, failed: list[int]
+        self, capsys: pytest.CaptureFixture, failed: list[int]
     ) -> None:
         def simulate(seed: int) -> Report:
             return Report(seed, "", "lost" if seed in failed else "", histories=10, undecided=1)
 
-        monkeypatch.setattr(campaign, "simulate", simulate)
-        with pytest.raises(SystemExit) as stop:
-            campaign.main(["--start=5", "--seeds=3", "--jobs=1"])
-        result = simulator.parse(range(5, 8), capsys.readouterr().out, stop.value.code)
+        options = campaign.argument_parser().parse_args(["--start=5", "--seeds=3", "--jobs=1"])
+        status = campaign.run(simulate, {"an outcome that short runs may miss"}, options)
+        result = simulator.parse(range(5, 8), capsys.readouterr().out, status)
         assert result == SimulatorResult(range(5, 8), failed, histories=30, undecided=3)
 
     def test_simulator_crash_is_error_not_violation(self) -> None:

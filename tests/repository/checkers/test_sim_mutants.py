@@ -1,75 +1,82 @@
-"""Each mutant is detected by its recorded seed, and that seed passes without the mutant."""
+"""Each mutant of the simulators is detected: by the test that it names, or by one of the first seeds."""
 
+import subprocess
+import sys
 import zlib
-from collections.abc import Iterator
-from pathlib import Path
 
 import pytest
 
-from tests.simulation.sim.mutants import search
-from tests.simulation.sim.mutants.mutation import MUTANTS, knobs_for
-from tests.simulation.sim.mutants.search import find, recorded_seeds
-from tests.simulation.sim.simulation import Simulation
+from tests import ROOT
+from tests.simulation.sim.mutants.detection import MUTANTS, try_seed
+from tests.simulation.sim.mutants.mutation import mutant_applied
+from tests.simulation.sim.scenarios import SEEDS
 
-pytestmark = pytest.mark.timeout(300)
+pytestmark = pytest.mark.timeout(600)
 
-MUTANTS_MIN = 150
+MUTANTS_MIN = 400
 SLICES = 8
-"""CI runs one in this many mutants. `make checkers` runs all."""
-CAUGHT = recorded_seeds()
+"""CI tries the seeds of one in this many mutants. `make checkers` tries all."""
 
 
-def _worlds() -> Iterator[tuple[str, int, int]]:
-    """Yield each knob configuration once, with the mutant that takes longest to detect in it."""
-    names: dict[str, list[str]] = {}
-    for name in CAUGHT:
-        names.setdefault(str(MUTANTS[name].knobs), []).append(name)
-    for alike in names.values():
-        last = max(alike, key=lambda name: CAUGHT[name].at_us)
-        yield last, CAUGHT[last].seed, CAUGHT[last].at_us
-
-
-def sliced(name: str, *values: int) -> object:
+def sliced(name: str) -> object:
     """Choose the tier by a hash of each name, so that adding a mutant does not change the others."""
     return pytest.param(
-        name, *values, marks=pytest.mark.nightly if zlib.crc32(name.encode()) % SLICES else ()
+        name, marks=pytest.mark.nightly if zlib.crc32(name.encode()) % SLICES else ()
     )
 
 
-def test_every_mutant_has_seed_and_docstring() -> None:
+def run_python(*arguments: str) -> subprocess.CompletedProcess[str]:
+    return subprocess.run([sys.executable, *arguments], cwd=ROOT, capture_output=True, text=True)
+
+
+def test_every_mutant_applies_and_describes_its_bug() -> None:
     assert len(MUTANTS) >= MUTANTS_MIN
-    assert list(CAUGHT) == sorted(MUTANTS)
-    assert all(mutant.patch.__doc__ for mutant in MUTANTS.values())
+    for name, mutant in MUTANTS.items():
+        with mutant_applied(name):
+            assert mutant.patch.__doc__, name
 
 
-@pytest.mark.parametrize("name", [sliced(name) for name in MUTANTS])
-def test_mutant_is_detected_by_recorded_seed(name: str) -> None:
-    caught = find(name)
-    assert caught, f"nobody noticed: {MUTANTS[name].patch.__doc__}"
-    for own_error in ("has no attribute", "<locals>"):
-        assert own_error not in caught.violation, "the code has changed, and the bug has not"
+@pytest.mark.parametrize("name", [sliced(name) for name in MUTANTS if not MUTANTS[name].test])
+def test_mutant_is_detected_by_first_seeds(name: str) -> None:
+    report = next(filter(None, (try_seed(name, seed) for seed in SEEDS)), None)
+    assert report, f"not detected: {MUTANTS[name].patch.__doc__}"
+    control = MUTANTS[name].scenario(report.seed, until_us=report.virtual_us)
+    assert control.violation == "", f"seed {report.seed} also fails without the mutant"
 
 
-@pytest.mark.parametrize(("name", "seed", "until_us"), [sliced(*each) for each in _worlds()])
-def test_recorded_seed_passes_without_mutant(name: str, seed: int, until_us: int) -> None:
-    assert Simulation(seed, knobs=knobs_for(name, seed)).run(until_us).violation == ""
+def test_directed_tests_fail_with_their_mutants() -> None:
+    done = run_python("-m", "tests.simulation.sim.mutants")
+    results = [line for line in done.stdout.splitlines() if line.partition(":")[0] in MUTANTS]
+    assert [line for line in results if ": detected (" not in line] == []
+    assert len(results) == sum(bool(mutant.test) for mutant in MUTANTS.values()), done.stderr
 
 
-def test_report_lists_every_mutant_as_detected(capsys: pytest.CaptureFixture[str]) -> None:
-    with pytest.raises(SystemExit) as ended:
-        search.main([])
-    assert ended.value.code == 0
-    table = capsys.readouterr().out
-    assert all(name in table for name in MUTANTS)
-    assert f"{len(MUTANTS)} of {len(MUTANTS)} mutants are detected" in table
+_FAULTY_MUTANTS = """
+from resplock.node.cluster.disk_stall import DiskStall
+from tests.simulation.sim.mutants import directed
+from tests.simulation.sim.mutants.mutation import MUTANTS, detected_by
+
+file, test = "unit/node/cluster/test_disk_stall.py", "test_process_pause_is_not_blamed_on_disk"
+
+@detected_by(file, test)
+def harmless(patch): pass
+
+@detected_by(file, test)
+def stale(patch): patch.setattr(DiskStall, "tick", lambda self: self.renamed)
+
+@detected_by(file, "test_renamed")
+def orphan(patch): pass
+
+@detected_by(file, test)
+def irreversible(patch): DiskStall.tick = lambda self: setattr(self._core, "is_stalled", True)
+
+print(directed.find_problems(list(MUTANTS)))
+"""
 
 
-def test_search_records_seed_that_detects_mutant(
-    monkeypatch: pytest.MonkeyPatch, tmp_path: Path
-) -> None:
-    name = "quorum_is_half_of_voters"
-    monkeypatch.setattr(search, "SEEDS_FILE", tmp_path / "mutants.json")
-    with pytest.raises(SystemExit):
-        search.main(["--search", name])
-    assert set(recorded_seeds()) == {name}
-    assert 1 <= recorded_seeds()[name].seed <= search.SEEDS_COMPARED
+def test_directed_test_that_proves_nothing_is_reported() -> None:
+    printed = run_python("-c", _FAULTY_MUTANTS).stdout
+    assert "'harmless': 'its test passes'" in printed
+    assert "'stale': \"it no longer fits the code" in printed
+    assert "'orphan': 'CI has no test of that name'" in printed
+    assert "also fails without it" in printed

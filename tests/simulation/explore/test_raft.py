@@ -9,7 +9,7 @@ from resplock.raft import replication
 from resplock.raft.replica import Replica
 from tests.simulation.explore.raft import ASSUMPTIONS, RaftSpace
 from tests.simulation.explore.search import Search
-from tests.simulation.sim.mutants.search import mutant_applied
+from tests.simulation.sim.mutants.detection import mutant_applied
 
 pytestmark = [
     pytest.mark.skipif(compiled.is_in_use(), reason="compiled cores cannot be pickled"),

@@ -2,7 +2,7 @@
 
     python -m tests.simulation.sim --seeds 200    run a campaign, and list any failed seeds
     python -m tests.simulation.sim 17             replay one seed, with a readable trace
-    python -m tests.simulation.sim.mutants        list the mutants and the seeds that detect them
+    python -m tests.simulation.sim.mutants NAME   check that a mutant is detected
 
 README.md describes the phases of a run, and spec/rules.md lists the rules by number (I1, H1, pitfall 1).
 
@@ -12,8 +12,12 @@ real clock, set order or `hash()`, so a run is byte-for-byte identical on any ma
 Running:
 
     simulation       one run: faults, recovery, convergence
-    campaign         the command line, which runs many seeds
-    knobs            the parameters of a run, drawn from its seed
+    report           the result of a run
+    campaign         the command line of all simulators, which runs many seeds
+    outcomes         what a long campaign must reach
+    knobs            the parameters of a run
+    swarm            draws them from a seed
+    scenarios        sets of knobs for short runs that provoke one thing
     small_limits     the internal limits that a seed lowers
     scripted_log     passes scripted entries to a checker, for the tests of the checkers
 

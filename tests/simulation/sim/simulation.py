@@ -9,19 +9,18 @@ import random
 from collections import Counter
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from dataclasses import dataclass, field
 from itertools import chain
 from typing import Any
 
 from msgspec.structs import replace
 
 from resplock import levels, limits
+from resplock.node.requests.backlog import RULES_CHANGED
 from resplock.operations import ClientId, InDoubt
 from resplock.raft import snapshot_transfer
 from resplock.raft.entries import Configuration, Member
 from resplock.server.clients.parts import input as connection_input
 from resplock.types import LockName, NodeId
-from tests.simulation.sim import knobs as knobs_module
 from tests.simulation.sim.checkers.elements import CollectionLockChecker
 from tests.simulation.sim.checkers.history import Call, History
 from tests.simulation.sim.checkers.linearizable import NEVER
@@ -39,7 +38,9 @@ from tests.simulation.sim.environment.slow_links import SlowLinks
 from tests.simulation.sim.environment.transfer import Transfers
 from tests.simulation.sim.environment.world import MS, S, Violation, World
 from tests.simulation.sim.knobs import Knobs
+from tests.simulation.sim.report import Report
 from tests.simulation.sim.small_limits import PIPELINE_DEPTH, locate
+from tests.simulation.sim.swarm import draw_knobs
 from tests.simulation.sim.workloads import acl_users as users
 from tests.simulation.sim.workloads import (
     libraries,
@@ -68,29 +69,6 @@ _FAR_BEHIND = 100
 """A lag, in log indexes, that amounts to about a second of writes."""
 
 
-@dataclass
-class Report:
-    """The result and statistics of one run."""
-
-    seed: int
-    digest: str
-    violation: str = ""
-    virtual_us: int = 0
-    calls: int = 0
-    answered: int = 0
-    entries: int = 0
-    faults: int = 0
-    terms: int = 0
-    transfers: int = 0
-    resumed: int = 0
-    histories: int = 0
-    """The number of per-lock histories that were checked for linearizability."""
-    undecided: int = 0
-    """The number of histories for which the search reached its step limit."""
-    unfenced_lost: int = 0
-    coverage: Counter[str] = field(default_factory=Counter)
-
-
 class Simulation:
     """The cluster, clients, faults and checkers of one run."""
 
@@ -104,8 +82,10 @@ class Simulation:
         knobs: Knobs | None = None,
     ) -> None:
         self.world = World(seed, log)
-        self.knobs = knobs or knobs_module.draw_all(self.world)
+        self.knobs = knobs or draw_knobs(seed)
         self.rng: random.Random = self.world.rng("simulation")
+        self.coverage: Counter[str] = Counter()
+        """How often each outcome has occurred; see `outcomes`."""
         self.history = History(first_keys(self.knobs.keys), has_queues=self.knobs.has_queues)
         self.resources: dict[LockName, Resource] = {key: Resource() for key in self.history.keys}
         self.network = self.network_type(self.world, self.knobs)
@@ -218,7 +198,7 @@ class Simulation:
             except Violation as found:
                 violation = str(found)
                 self.world.note("sim", f"VIOLATION {violation}")
-        return self._report(violation)
+        return self.report(violation)
 
     def _start(self) -> None:
         if self.knobs.stored_level:
@@ -471,24 +451,32 @@ class Simulation:
             if resource.lost:
                 raise Violation(f"H8: {resource.lost} fenced updates of {name!r} were lost")
 
-    def _report(self, violation: str) -> Report:
-        calls = self.history.calls
+    def report(self, violation: str) -> Report:
+        """Return the statistics of the run so far."""
+        calls, coverage = self.history.calls, self.coverage.copy()
+        coverage.update(
+            f"reply: {type(call.result).__name__}" for call in calls if call.result is not None
+        )
+        coverage["rejections without a log entry"] = sum(
+            call.is_rejected_try and call.number not in self.history.outcomes for call in calls
+        )
+        replies = [str(call.reply) for call in self.rules.calls]
+        coverage["commands checked by former rules"] = sum(
+            RULES_CHANGED.reason in it for it in replies
+        )
+        coverage["denials in scripts"] = sum("ACL failure in script" in it for it in replies)
+        coverage["snapshots sent"] = self.transfers.delivered.total()
+        coverage["snapshots resumed"] = self.transfers.resumed
+        # The control for H8: without fencing tokens, these faults do cause lost updates.
+        coverage["unfenced updates lost"] = sum(it.unfenced_lost for it in self.resources.values())
         return Report(
-            seed=self.world.seed,
-            digest=self.world.trace.digest(),
-            violation=violation,
-            virtual_us=self.world.now,
-            calls=len(calls),
-            answered=sum(call.is_answered for call in calls),
-            entries=len(self.safety.history),
-            faults=self.faults.count,
-            terms=len(self.safety.leaders),
-            transfers=self.transfers.delivered.total(),
-            resumed=self.transfers.resumed,
-            histories=self.history.checked,
-            undecided=self.history.undecided,
-            unfenced_lost=sum(resource.unfenced_lost for resource in self.resources.values()),
-            coverage=self.safety.coverage,
+            self.world.seed,
+            self.world.trace.digest(),
+            violation,
+            self.world.now,
+            +coverage,
+            self.history.checked,
+            self.history.undecided,
         )
 
 
@@ -512,7 +500,6 @@ def _override_limits(knobs: Knobs, world: World) -> Iterator[None]:
         (limits, "HOLDS_PER_BLOCK", world.rng("hold blocks").choice((1, 2))),
         *((limits, name, value) for name, value in LIMITS.items()),
         *((limits, name, value) for name, value in memory_limits.LIMITS.items()),
-        (limits, "PRE_VOTE_YIELDS_MAX", limits.PRE_VOTE_YIELDS_MAX if knobs.breaks_ties else 0),
         (limits, "RESYNC_COOLDOWN_MS", 0),
         (limits, "CONSISTENCY_CHECK_LEAD_MS", 200),
         (snapshot_transfer, "SNAPSHOT_CHUNK_BYTES_MAX", knobs.snapshot_chunk_bytes),
@@ -533,9 +520,5 @@ def _override_limits(knobs: Knobs, world: World) -> Iterator[None]:
 
 
 def simulate(seed: int, log: Callable[[str], None] | None = None) -> Report:
-    """Run one seed as a campaign does. `Simulation(seed)` lacks the knobs that this function adds."""
-    world = World(seed)
-    knobs = knobs_module.with_small_limits(world, knobs_module.draw_all(world))
-    knobs = knobs_module.draw_slow_links(world.rng("has slow links"), knobs)
-    knobs = knobs_module.draw_commands_at_limits(world.rng("commands at a limit"), knobs)
-    return Simulation(seed, log, knobs).run()
+    """Run one seed."""
+    return Simulation(seed, log).run()

@@ -6,9 +6,9 @@ both builds. `tests/unit/limits` checks that.
 """
 
 import importlib
+import random
 from types import ModuleType
 
-from tests.simulation.sim.environment.world import World
 from tests.unit.limits.relations import violated_relations
 
 PIPELINE_DEPTH = 5
@@ -80,9 +80,8 @@ REACHED = {
 """The limits that test_small_limits.py must reach. The others have a probe in `tests/unit/limits`."""
 
 
-def draw_small_limits(world: World, *, has_deep_pipelines: bool) -> dict[str, int]:
+def draw_small_limits(rng: random.Random, *, has_deep_pipelines: bool) -> dict[str, int]:
     """In half of the runs, lower a random subset of the limits. One small limit can mask another."""
-    rng = world.rng("small limits")
     if rng.random() < 0.5:
         return {}
     lowered = {}
@@ -91,7 +90,6 @@ def draw_small_limits(world: World, *, has_deep_pipelines: bool) -> dict[str, in
         entry = rng.choice((forwarded + 1, forwarded + 1, 2 * forwarded))
         lowered = batch_limits(forwarded, entry, entry * rng.choice((1, 3, 1_000)))
     for name, values in INDEPENDENT.items():
-        rng = world.rng(f"small limits/{name}")  # so that a new limit changes no other draw
         if rng.random() < 0.35:
             lowered[name] = rng.choice(values)
     assert not violated_relations({"PIPELINE_DEPTH_MAX": PIPELINE_DEPTH} | lowered)

@@ -25,10 +25,11 @@ from tests.simulation.sim.checkers.attribution import AttributionChecker
 from tests.simulation.sim.checkers.linearizable import Step, is_linearizable
 from tests.simulation.sim.checkers.model_check import ModelChecker
 from tests.simulation.sim.environment.faults import Operator
-from tests.simulation.sim.environment.world import S, Violation, World
-from tests.simulation.sim.knobs import REORDERED_INFLIGHT_MAX, Knobs, draw
+from tests.simulation.sim.environment.world import S, Violation
+from tests.simulation.sim.knobs import Knobs
 from tests.simulation.sim.scripted_log import ScriptedLog
 from tests.simulation.sim.simulation import Simulation
+from tests.simulation.sim.swarm import REORDERED_INFLIGHT_MAX, draw_basics
 from tests.simulation.sim.workloads.acquire_options import wait_us
 from tests.unit.raft.cluster import Cluster
 from tests.unit.state.harness import A, B
@@ -199,7 +200,7 @@ class TestLearnerBehindTinyWindow:
 
 
 def test_knobs_limit_window_for_reordered_tiny_appends():
-    worlds = [draw(World(seed).rng("knobs")) for seed in range(300)]
+    worlds = [draw_basics(seed) for seed in range(300)]
     windows = {k.inflight_messages_max for k in worlds if k.reorders and k.append_bytes_max <= 400}
     assert max(windows) == REORDERED_INFLIGHT_MAX
     assert any(k.reorders and k.inflight_messages_max > REORDERED_INFLIGHT_MAX for k in worlds)

@@ -1,8 +1,5 @@
 """Simulator runs with forwarding under disrupted links and leadership, and controls for the final checks."""
 
-from collections import Counter
-from dataclasses import replace
-
 import pytest
 
 from resplock import limits
@@ -11,35 +8,22 @@ from resplock.types import Index, NodeId, lock_name
 from tests.simulation.sim.environment import canary
 from tests.simulation.sim.environment.world import MS, S, Violation
 from tests.simulation.sim.knobs import Knobs
-from tests.simulation.sim.mutants.mutation import QUEUES
+from tests.simulation.sim.scenarios import QUEUES, reach
 from tests.simulation.sim.simulation import Simulation
 from tests.simulation.sim.workloads import memory_limits
-
-pytestmark = pytest.mark.fast
 
 DISRUPTIONS = {"flap": 300 * MS, "election": 700 * MS, "partition": 2 * S, "transfer": 1 * S}
 
 
+@pytest.mark.timeout(300)
 def test_disrupted_clusters_produce_every_forwarding_outcome() -> None:
-    """The checks of replies prove nothing about outcomes that never occur."""
-    seen: Counter[str] = Counter()
-    for seed, redirects in ((1, False), (2, False), (3, True)):
-        world = QUEUES | {"faults": DISRUPTIONS, "faulty": 8 * S, "redirects": redirects}
-        knobs = replace(Knobs(delay=5 * MS, announces_losses=True, tries=0.5), **world)
-        simulation = Simulation(seed, knobs=knobs)
-        report = simulation.run()
-        assert report.violation == ""
-        history = simulation.history
-        seen += report.coverage
-        seen.update(type(call.result).__name__ for call in history.calls)
-        seen["rejected without a log entry"] += sum(
-            call.is_rejected_try and call.number not in history.outcomes for call in history.calls
-        )
-    expected = {
-        "Granted", "InDoubt", "NoLeader", "Moved", "LockInfo", "rejected without a log entry",
-        "ForwardCommands", "ForwardQueries", "ForwardAdminRequest", "NotProposed", "flaps",
-    }  # fmt: skip
-    assert expected - set(+seen) == set()
+    knobs = QUEUES | {"faults": DISRUPTIONS, "faulty": 8 * S, "delay": 5 * MS, "tries": 0.5}
+    reach(
+        knobs,
+        *("reply: Granted", "reply: InDoubt", "reply: NoLeader", "rejections without a log entry"),
+        *("ForwardCommands", "ForwardQueries", "ForwardAdminRequest", "NotProposed", "flaps"),
+    )
+    reach(knobs | {"redirects": True, "faulty": 2 * S}, "reply: Moved")
 
 
 @pytest.fixture
@@ -51,6 +35,7 @@ def converged(monkeypatch: pytest.MonkeyPatch) -> Simulation:
     return simulation
 
 
+@pytest.mark.fast
 def test_extra_key_on_one_replica_fails_final_comparison(converged: Simulation) -> None:
     processes = converged.processes()
     canary.set_key(processes[0].node.table, name=lock_name(0, b"unknown to the clients"))
@@ -58,6 +43,7 @@ def test_extra_key_on_one_replica_fails_final_comparison(converged: Simulation) 
         converged.safety.check_equal(processes)
 
 
+@pytest.mark.fast
 def test_client_of_dead_process_fails_attachment_check(converged: Simulation) -> None:
     table = converged.processes()[0].node.table
     table.on_applied = None

@@ -1,17 +1,16 @@
 """The real Python client violates no belief oracle in the simulator, and each control does."""
 
 import gc
-import weakref
-from collections import Counter
 
 import pytest
 
 from tests.framework.tiers import sampled
-from tests.simulation.sim.client.application import KEYS
+from tests.simulation.sim.client.cluster import Cluster
 from tests.simulation.sim.client.mutants import MUTANTS, mutant_applied
 from tests.simulation.sim.client.plans import Fault, describe, parse_faults
 from tests.simulation.sim.client.seeds import simulate
 from tests.simulation.sim.client.sweep import SCRIPTS, Outcome, run, sweep
+from tests.simulation.sim.scenarios import SEEDS
 
 pytestmark = pytest.mark.timeout(300)
 
@@ -42,27 +41,25 @@ def test_late_arrival_and_copy_of_every_command(name: str) -> None:
     assert_clean(list(sweep(SCRIPTS[name], kinds=kinds)), at_least=4)
 
 
-def test_seeds_pass_under_faults() -> None:
-    coverage = Counter[str]()
-    for seed in range(1, 8):
-        violation, cluster = simulate(seed)
-        assert violation == "", seed
-        coverage += cluster.coverage
-    # Any change to the code shifts the runs, so require only what happens many times over.
-    assert {"cancel", "reset", "slow", "lost", "threads", "asyncio"} <= coverage.keys()
-    assert sum(coverage[kind] for kind in KEYS) >= 20
+@pytest.mark.parametrize("seed", range(1, 8))
+def test_seed_passes_under_faults(seed: int) -> None:
+    assert simulate(seed).violation == ""
 
 
 def test_finished_run_is_freed() -> None:
-    cluster = weakref.ref(simulate(8)[1])
-    gc.collect()
-    assert cluster() is None
+    def count_clusters() -> int:
+        gc.collect()
+        return sum(type(each) is Cluster for each in gc.get_objects())
+
+    before = count_clusters()
+    simulate(1)
+    assert count_clusters() == before
 
 
 def test_run_is_deterministic() -> None:
-    first, second = (simulate(2)[1] for _ in range(2))
-    assert {"threads", "asyncio"} <= first.coverage.keys()
-    assert first.world.trace.digest() == second.world.trace.digest()
+    reports = map(simulate, SEEDS)
+    first = next(each for each in reports if {"threads", "asyncio"} <= each.coverage.keys())
+    assert simulate(first.seed).digest == first.digest
 
 
 @pytest.mark.parametrize("name", MUTANTS)

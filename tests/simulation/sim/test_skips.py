@@ -1,7 +1,5 @@
 """The checks allow replicas to differ in a skipped command until its SKIP entry, and no longer."""
 
-from dataclasses import replace
-
 import pytest
 
 from resplock.state.table import LockTable
@@ -9,9 +7,10 @@ from resplock.types import LockName, NodeId
 from tests.simulation.sim.checkers import safety
 from tests.simulation.sim.checkers.skips import PREFIX, SkipChecker
 from tests.simulation.sim.environment import canary
-from tests.simulation.sim.environment.world import S, Violation, World
-from tests.simulation.sim.knobs import REPLACEMENTS, Knobs, draw
+from tests.simulation.sim.environment.world import S, Violation
+from tests.simulation.sim.knobs import REPLACEMENTS, Knobs
 from tests.simulation.sim.mutants import skips
+from tests.simulation.sim.scenarios import reach
 from tests.simulation.sim.simulation import Simulation
 from tests.simulation.sim.workloads import poison_commands
 
@@ -88,6 +87,4 @@ def test_failing_commands_combine_with_fault(fault: str) -> None:
     is_upgrade = fault == "update"
     faults = {fault: 2 * S} if is_upgrade else {fault: 2 * S, "kill": 4 * S}
     world = skips.WORLD | short | {"faults": faults, "is_upgrade": is_upgrade, "is_new": is_upgrade}
-    report = Simulation(1, knobs=replace(draw(World(1).rng("knobs")), **world)).run()
-    assert report.violation == ""
-    assert report.coverage["ResyncRequest"]
+    reach(world, "ResyncRequest")

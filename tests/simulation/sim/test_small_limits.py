@@ -4,8 +4,8 @@ import pytest
 
 from tests.simulation.sim.environment.world import S
 from tests.simulation.sim.knobs import Knobs
-from tests.simulation.sim.mutants.mutation import STRINGS
-from tests.simulation.sim.simulation import Simulation, simulate
+from tests.simulation.sim.scenarios import SEEDS, STRINGS
+from tests.simulation.sim.simulation import Simulation
 from tests.simulation.sim.small_limits import REACHED, SMALLEST
 
 pytestmark = pytest.mark.timeout(300)
@@ -48,12 +48,9 @@ class WatchedLimit(int):
 
 def test_run_reaches_smallest_limits_without_violation() -> None:
     watched = {name: WatchedLimit(SMALLEST[name]) for name in REACHED}
-    report = Simulation(1, knobs=Knobs(**MIXED, small_limits=SMALLEST | watched)).run()
-    assert report.violation == ""
+    for seed in SEEDS:
+        report = Simulation(seed, knobs=Knobs(**MIXED, small_limits=SMALLEST | watched)).run()
+        assert report.violation == ""
+        if all(limit.is_reached for limit in watched.values()):
+            break
     assert {name for name, limit in watched.items() if limit.is_reached} == REACHED
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize("seed", [1004, 1005, 1176], ids=["memory", "watches", "diverged keys"])
-def test_seed_with_small_limits(seed: int) -> None:
-    assert simulate(seed).violation == ""

@@ -12,7 +12,7 @@ from resplock.server.membership.formation import Formation
 from resplock.server.membership.rivals import RivalCheck
 from resplock.server.membership.verification import Verification
 from resplock.server.peers import Hello
-from tests.simulation.sim.joining.mutants import MUTANTS
+from tests.simulation.sim.mutants.detection import MUTANTS
 from tests.simulation.sim.mutants.mutation import Mutation, Patch, edit_source
 from tests.simulation.spec.formation_replay import Divergence, Replay
 from tests.simulation.spec.spin import Event, Model, bound

@@ -8,8 +8,8 @@ import pytest
 
 from resplock.raft import elections, stale_disk
 from resplock.raft.replica import Replica
+from tests.simulation.sim.mutants.detection import MUTANTS
 from tests.simulation.sim.mutants.mutation import Mutation
-from tests.simulation.sim.mutants.search import MUTANTS
 from tests.simulation.spec.spin import Event, Model, bound
 from tests.simulation.spec.stale_disk_replay import Mismatch, narrate, replay
 from tests.unit.raft.safety import Violation

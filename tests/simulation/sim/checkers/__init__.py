@@ -2,6 +2,7 @@
 
 observer         reports each applied entry to the checks
 entry            the record of one applied entry
+labels           names what each entry did, for the coverage of a campaign
 safety           Raft's safety properties, and the state machine invariants
 replicas         the same without the reference model, for runs with RESP clients
 model_check      compares the state machine with the reference model

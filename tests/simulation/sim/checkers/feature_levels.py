@@ -51,7 +51,7 @@ class LevelChecker:
     def check_raise(self, leader: Process, raised: Configuration) -> None:
         """I101 and I55: only the floor waits neither for all members nor for the delay."""
         if raised.level == self._knobs.floor:
-            self._simulation.safety.coverage["raises to the floor"] += 1
+            self._simulation.coverage["raises to the floor"] += 1
             return
         for member in raised.voters + raised.learners:
             session = leader.sessions.get(member.id)

@@ -9,7 +9,7 @@ from collections import Counter, defaultdict
 from collections.abc import Iterator
 from dataclasses import dataclass, field, replace
 from itertools import accumulate
-from typing import Any, TypeAlias
+from typing import Any
 
 import msgspec
 
@@ -60,7 +60,7 @@ from tests.simulation.sim.environment.world import MS, Violation
 from tests.simulation.sim.workloads import strings
 from tests.simulation.sim.workloads.acquire_options import names_of, options_of
 
-Holds: TypeAlias = dict[LockName, tuple[bytes | int, ...]]
+type Holds = dict[LockName, tuple[bytes | int, ...]]
 TAG = b"op"
 """The metadata key under which an acquire carries its call number, which identifies it in the log."""
 UNISSUED_TOKEN = 1 << 52

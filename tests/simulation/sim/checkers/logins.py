@@ -46,8 +46,6 @@ class LoginChecker:
 
     def with_password(self, user: User, revision: int = 0) -> User:
         """Give a user a new password. revision: that of the users file that will define the user."""
-        if not self._simulation.knobs.has_logins:
-            return replace(user, is_nopass=True)
         password = b"password-%d" % len(self._passwords)
         self._passwords[password_hash(password)] = password
         if revision:
@@ -63,8 +61,6 @@ class LoginChecker:
 
     def changed(self, name: bytes, user: User | None, index: int) -> None:
         """Record that a user was replaced, or deleted."""
-        if not self._simulation.knobs.has_logins:
-            return
         if (previous := self._valid.get(name)) is not None:
             self._revoked_at[previous] = index
         if user is None:
@@ -84,7 +80,7 @@ class LoginChecker:
 
     def check_node(self, process: Process) -> None:
         """I60: try to log in with every password that the node has, but should know to be revoked."""
-        if not self._simulation.knobs.has_logins:
+        if not self._simulation.knobs.has_users:
             return
         applied = process.host.disk.applied_users_index
         revision = self.revision_at_start.get(process, 0)
@@ -111,7 +107,7 @@ class LoginChecker:
         if self._tried_at.get((process, password)) == moment:
             return False
         self._tried_at[process, password] = moment
-        self._simulation.safety.coverage["logins with revoked passwords"] += 1
+        self._simulation.coverage["logins with revoked passwords"] += 1
         replies: list[object] = []
         client = LocalClient(process.frontend)
         client.send(replies.append, b"AUTH", name, password)

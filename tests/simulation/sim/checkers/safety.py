@@ -10,8 +10,7 @@ For the state machine (I1 to I12 of spec/rules.md), each entry's results must ma
 
 import dataclasses
 from bisect import bisect_right
-from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from itertools import chain
 from typing import TYPE_CHECKING
 
@@ -22,7 +21,6 @@ from resplock.operations import (
     Answer,
     Blocked,
     Busy,
-    Exec,
     Granted,
     ItemOffered,
     LockEvent,
@@ -57,6 +55,7 @@ from tests.simulation.sim.checkers.elements import elements_of
 from tests.simulation.sim.checkers.entry import AppliedEntry as Applied
 from tests.simulation.sim.checkers.feature_levels import LevelChecker
 from tests.simulation.sim.checkers.history import HoldEvent, kind_of, tag_of
+from tests.simulation.sim.checkers.labels import EntryLabels
 from tests.simulation.sim.checkers.linearizable import NEVER, Step
 from tests.simulation.sim.checkers.model_check import ModelChecker
 from tests.simulation.sim.environment import canary
@@ -65,7 +64,10 @@ from tests.simulation.sim.knobs import Knobs
 from tests.simulation.sim.workloads.acl_users import READ_LOCK_DB, SETS
 from tests.simulation.sim.workloads.acquire_options import options_of
 from tests.simulation.sim.workloads.library_scripts import HASHES, SORTED_SETS, is_library_key
-from tests.simulation.sim.workloads.lock_transactions import without_transactions
+from tests.simulation.sim.workloads.lock_transactions import (
+    is_lock_transaction,
+    without_transactions,
+)
 from tests.simulation.sim.workloads.long_lists import LONG_LIST, LongListChecker
 from tests.simulation.sim.workloads.poison_commands import InjectedError, is_poison_key
 from tests.simulation.sim.workloads.queue_workers import KEYS, items_of
@@ -139,8 +141,7 @@ class SafetyChecker:
         self._results: dict[int, Results] = {}
         self._states: dict[int, bytes] = {}
         self._stamps: dict[int, int] = {}
-        self.coverage: Counter[str] = Counter()
-        """Coverage counts for each type of operation, result, wait outcome and event."""
+        self.coverage, self._labels = simulation.coverage, EntryLabels()
         self._long_list = LongListChecker(self.coverage) if knobs.has_long_list else None
         self._compared_index = 0
         """The highest index at which a consistency check has compared the states."""
@@ -577,6 +578,7 @@ class SafetyChecker:
         self._world.trace.update(_encoder.encode((entry.ended, entry.events)))
         self._check_timestamp(stamp_ms, appended)
         self._check_time(table)
+        self.coverage["lock transactions"] += sum(map(is_lock_transaction, entry.operations))
         self._record_history(without_transactions(entry), appended)
         self.check_no_leaks()
 
@@ -605,7 +607,7 @@ class SafetyChecker:
             return entry
         of_lists = [each for each in entry.ended if isinstance(each, ItemOffered) or not each.owner]
         self._simulation.items.check_entry(entry, of_lists, table)
-        self.coverage.update(_coverage_labels(Applied(0, 0, (), (), of_lists, ())))
+        self.coverage.update(self._labels.of(Applied(0, 0, (), (), of_lists, ())))
         ended = [each for each in entry.ended if each not in of_lists]
         events = [
             each
@@ -620,7 +622,7 @@ class SafetyChecker:
     def _record_history(self, entry: Applied, appended: int) -> None:
         """Record in the history each call's result, and the changes to holds that no call made directly."""
         history = self._simulation.history
-        self.coverage.update(_coverage_labels(entry))
+        self.coverage.update(self._labels.of(entry))
         now = self._world.now
         for event in entry.events:
             if event.kind == "expired" or (event.kind == "released" and event.reason):
@@ -828,20 +830,3 @@ def _senders_in(process: Process, first: int) -> list[bytes]:
 def _connections_in(process: Process, first: int) -> dict[int, bytes]:
     """Return the address of each command's client in a log entry, by index."""
     return dict(enumerate(map(tagged_address_of, _senders_in(process, first)), first))
-
-
-def _coverage_labels(entry: Applied) -> Iterator[str]:
-    """Yield the coverage labels of an entry's operations, results, wait outcomes and events."""
-    for each in (*entry.operations, *entry.outcomes):
-        yield type(each).__name__
-        if isinstance(each, Exec):
-            yield from (type(step).__name__ for step in each.steps)
-    for ended in entry.ended:
-        if isinstance(ended, ItemOffered):
-            yield "ItemOffered"
-            continue
-        reason = getattr(ended.outcome, "reason", "")
-        yield f"ended: {reason or type(ended.outcome).__name__}"
-    for event in entry.events:
-        has_reasons = event.kind == "released" or (event.kind == "deleted" and event.reason)
-        yield f"{event.kind} {event.reason.decode()}" if has_reasons else event.kind

@@ -1,7 +1,6 @@
 """One run: simulated nodes, the applications that use them, and the checks of their beliefs."""
 
 import gc
-from collections import Counter
 from collections.abc import Callable, Iterator
 from typing import Any
 
@@ -55,7 +54,6 @@ class Cluster(Simulation):
         self.sockets: list[Socket] = []
         self.left_to_expire: set[Hold] = set()
         """The holds that an application knew of, but that it could not or did not release."""
-        self.coverage = Counter[str]()
         self.is_running = True
         self._holds: set[tuple[str, int]] = set()
         """The key and token of each hold on the most advanced replica."""

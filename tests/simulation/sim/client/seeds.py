@@ -9,7 +9,6 @@ from typing import Any
 from redis import RedisError
 
 from resplock.client import AsyncElection, Election
-from tests.simulation.sim import knobs as knobs_module
 from tests.simulation.sim.client import recipes
 from tests.simulation.sim.client.application import KEYS, Application, LockSpec
 from tests.simulation.sim.client.cluster import Cluster
@@ -17,6 +16,8 @@ from tests.simulation.sim.client.plans import Fault, RandomPlan
 from tests.simulation.sim.client.threads import in_thread
 from tests.simulation.sim.environment.world import MS, S, Violation, World
 from tests.simulation.sim.knobs import Knobs
+from tests.simulation.sim.report import Report
+from tests.simulation.sim.swarm import draw_basics
 
 _FAULTS = ("kill", "power", "blackout", "pause", "partition", "one-way", "sever", "bad-link")
 _MORE_FAULTS = ("slow-disk", "clock-jump", "transfer", "rolling-restart", "flap", "election")
@@ -30,7 +31,7 @@ def draw_knobs(seed: int) -> Knobs:
     rng = world.rng("python client")
     kinds = rng.sample((*_FAULTS, *_MORE_FAULTS), rng.choice((0, 1, 2, 4)))
     return replace(
-        knobs_module.draw(world.rng("knobs")),
+        draw_basics(seed),
         servers=rng.choice((1, 3, 3, 3)),
         clients=0,
         faults={kind: rng.choice((2, 5, 10)) * S for kind in kinds},
@@ -41,19 +42,17 @@ def draw_knobs(seed: int) -> Knobs:
         request_remembered_ms=Knobs.request_remembered_ms,
         requests_per_owner=Knobs.requests_per_owner,
         waiters_per_lock=rng.choice((2, 10_000, 10_000)),
-        announces_losses=True,
         tick=25 * MS,
         faulty=8 * S,
     )
 
 
-def simulate(seed: int, log: Callable[[str], None] | None = None) -> tuple[str, Cluster]:
-    """Run one seed. Return the violation, if any, and the finished run."""
+def simulate(seed: int, log: Callable[[str], None] | None = None) -> Report:
+    """Run one seed."""
     cluster = Cluster(seed, draw_knobs(seed), log)
     rng = cluster.world.rng("applications")
     kinds = rng.sample(list(KEYS), rng.choice((1, 2, 4)))
-    # From its own stream, so that it changes no other draw.
-    prefers_leader = cluster.world.rng("prefer leader").random() < 0.3
+    prefers_leader = rng.random() < 0.3
     cluster.coverage["prefer_leader"] += prefers_leader
 
     def start() -> None:
@@ -65,7 +64,7 @@ def simulate(seed: int, log: Callable[[str], None] | None = None) -> tuple[str, 
             if "election" in kinds:
                 app.start(_observe(app))
 
-    return cluster.run_programs(start), cluster
+    return cluster.report(cluster.run_programs(start))
 
 
 def _new_application(cluster: Cluster, name: str, rng: random.Random) -> Application:

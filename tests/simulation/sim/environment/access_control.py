@@ -39,8 +39,8 @@ class AccessControl:
         return bool(self._startup_gate)
 
     def start(self) -> None:
-        """Run the startup sequence. Without `has_logins`, a node serves clients immediately."""
-        if self._knobs.has_logins:
+        """Run the startup sequence. In a run without users, a node serves clients immediately."""
+        if self._knobs.has_users:
             for scenario in self._process.simulation.users_files:
                 scenario.load_at_start(self._process)
                 self._startup_gate.users_file = self.users_file
@@ -50,13 +50,13 @@ class AccessControl:
 
     def poll(self) -> None:
         """Call this on every tick."""
-        if self._knobs.has_logins:
+        if self._knobs.has_users:
             self._enforcement.poll()
 
     def refresh(self) -> None:
         """Make the node enforce the current permissions. Call this before sending any reply."""
         # After a resync, the turn calls this even if there have never been users.
-        if self._knobs.has_logins or self._node.table.users.changed_at != self.acl_index:
+        if self._knobs.has_users or self._node.table.users.changed_at != self.acl_index:
             self._enforcement.on_users_changed()
 
     def _update_clients(self) -> None:

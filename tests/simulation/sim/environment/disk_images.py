@@ -104,12 +104,12 @@ class DiskImageFault:
             reveals_loss = partial(has_newer_watermark, uuid=host.uuid, image=image)
             arrange_detection(image, [each for each in hosts if each is not host], reveals_loss)
         if len(hosts) - len(images) > len(hosts) // 2:
-            safety.coverage["stale minority"] += 1
+            self._simulation.coverage["stale minority"] += 1
             for host, _ in images:
                 host.has_lost_entries = True
             self.is_active = False
         else:
-            safety.coverage["stale majority"] += 1
+            self._simulation.coverage["stale majority"] += 1
             safety.has_intact_quorum = False
             self._world.after(self._outage, self._reattach, originals)
             if self._rng.random() < 0.5:

@@ -54,10 +54,9 @@ class FaultInjector:
         self._world = simulation.world
         self.rng: random.Random = simulation.world.rng("faults")
         self.is_stopped = False
-        self.count = 0
         self._images, self._lost_vote = DiskImageFault(simulation), LostVoteFault(simulation)
         self._late_replies = LateReplyFault(simulation)
-        self._kinds: dict[str, Callable[[], None]] = {
+        self.kinds: dict[str, Callable[[], None]] = {
             "kill": self.kill,
             "power": self.cut_power,
             "snapshot-crash": self.kill_at_next_snapshot,
@@ -96,8 +95,8 @@ class FaultInjector:
 
     def _inject(self, kind: str, mean: int) -> None:
         if not self.is_stopped:
-            self.count += 1
-            self._kinds[kind]()
+            self._simulation.coverage[f"fault: {kind}"] += 1
+            self.kinds[kind]()
             self._world.after(exponential_delay(self.rng, mean), self._inject, kind, mean)
 
     def _duration(self, least: int = 50 * MS, mean: int = 1500 * MS) -> int:
@@ -338,8 +337,8 @@ class FaultInjector:
         if not arrange_detection(image, peers, reveals_loss):
             return
         self._world.note(host.id, f"is restored from an image, whose log ends at {image.end}")
-        simulation.safety.coverage["intact images" if has_entries else "stale images"] += 1
-        simulation.safety.coverage["images known to one peer"] += image.first_report is not None
+        simulation.coverage["intact images" if has_entries else "stale images"] += 1
+        simulation.coverage["images known to one peer"] += image.first_report is not None
         image.is_full = host.disk.is_full  # that fault belongs to the machine
         host.disk = image
         host.has_lost_entries = True

@@ -152,6 +152,7 @@ class Host:
         if process is None:
             return
         self.world.note(self.id, "loses power" if power else "is killed")
+        self.simulation.coverage["crashes while taking a snapshot"] += process.is_snapshotting
         self.process = None
         process.ended_at, process.is_dead = self.world.now, True
         if power:
@@ -200,7 +201,7 @@ class Process(TurnIO):
         self.snapshots_received_at: list[int] = []
         self.wants_snapshot = False
         """Whether to take a snapshot as soon as possible, as after RAFT.SNAPSHOT."""
-        self._is_snapshotting = False
+        self.is_snapshotting = False
         self._is_turn_scheduled = False
         self._is_hashing = False
         self._is_rebuilding = False
@@ -234,7 +235,6 @@ class Process(TurnIO):
             newest_level=host.release,
             upgrade_after_ms=UPGRADE_AFTER_MS,
             consistency_check_interval_ms=knobs.compare_every_ms,
-            announces_losses=knobs.announces_losses,
             log_interval_bytes_max=knobs.log_interval_bytes_max,
         )
         config = RaftConfig(
@@ -325,7 +325,7 @@ class Process(TurnIO):
     def flap(self, session: Session) -> None:
         """Handle a break and a reconnect of a session that the peer considers uninterrupted."""
         if self.sessions.get(session.peer_of(self).id) is session and not session.is_closed:
-            self.simulation.safety.coverage["flaps"] += 1
+            self.simulation.coverage["flaps"] += 1
             session.streams[self.id].clear()
             self.link_down(session)
             self.link_up(session)
@@ -452,7 +452,7 @@ class Process(TurnIO):
         last, table = node.core.last_index, node.table
         self._rounds = 0
         for peer_id in self.simulation.network.congested_peers(self):
-            safety.coverage["congested links"] += 1
+            self.simulation.coverage["congested links"] += 1
             node.link_congested(peer_id)
         self._driver.propose(self.mono_ms(), self.host.clock.unix_ms(self.world.now))
         if node.table is not table and canary.is_intact(table) and not canary.is_intact(node.table):
@@ -476,7 +476,7 @@ class Process(TurnIO):
         if early_campaign_ms is not None:
             self.world.after(early_campaign_ms * MS, self.call, node.core.campaign_early)
         is_due = self.wants_snapshot or node.snapshots.is_due
-        if is_due and node.snapshots.can_start and not self._is_snapshotting:
+        if is_due and node.snapshots.can_start and not self.is_snapshotting:
             self._start_snapshot()
         for to_id in node.recovery.take_resync_recipients():
             self._driver.send_snapshot(to_id)
@@ -496,6 +496,7 @@ class Process(TurnIO):
 
     def _pause_after_piece(self) -> None:
         if not self.simulation.faults.is_stopped:
+            self.simulation.coverage["pauses within an entry"] += 1
             self.suspend()
             self.world.after(self.simulation.knobs.piece_pause, self.resume)
 
@@ -562,7 +563,7 @@ class Process(TurnIO):
     def send_node_messages(self, messages: list[tuple[NodeId, NodeMessage]]) -> None:
         sizes.check_messages(messages)
         for peer_id, message in messages:
-            self.simulation.safety.coverage[type(message).__name__] += 1
+            self.simulation.coverage[type(message).__name__] += 1
             self.simulation.network.send_node(self, peer_id, message)
 
     def send_snapshot(self, peer_id: NodeId) -> None:
@@ -577,17 +578,14 @@ class Process(TurnIO):
         self._crash_point()
 
     def sync(self) -> bool:
-        host, coverage = self.host, self.simulation.safety.coverage
+        host, coverage = self.host, self.simulation.coverage
         if host.disk.is_synced:
             return True
         syncs = host.disk.start_sync()
         self._crash_point()
         sync_us = self.simulation.sync_us(host)
-        # The previous release blocks for every sync.
-        is_inline = self.release < levels.NEWEST or (
-            not self.simulation.knobs.overlaps
-            and self.node.pacing.should_sync_inline(self.mono_ms())
-        )
+        may_block = not self.simulation.knobs.overlaps
+        is_inline = may_block and self.node.pacing.should_sync_inline(self.mono_ms())
         # Virtual time stands still during a turn. So an inline sync either takes none, or blocks the process
         # after the turn.
         if is_inline and sync_us < limits.INLINE_SYNC_US_MAX and host.rng.random() < 0.5:
@@ -605,7 +603,7 @@ class Process(TurnIO):
     def _check_slow_sync(self) -> None:
         """I122: only the first sync of a slowdown blocks."""
         before, self._slow_sync_ended_at = self._slow_sync_ended_at, self.sync_ends_at
-        if self.is_blocked and self.release == levels.NEWEST and before is not None:
+        if self.is_blocked and before is not None:
             if self.world.now - before < _SLOWDOWN:
                 raise Violation(f"I122: another slow sync blocks {self.id}")
 
@@ -705,7 +703,7 @@ class Process(TurnIO):
 
     def _start_snapshot(self) -> None:
         """Freeze the state machine, encode it between commands, and then store the file."""
-        self._is_snapshotting, self.wants_snapshot = True, False
+        self.is_snapshotting, self.wants_snapshot = True, False
         meta, snapshot = self.node.snapshots.start()
         self.world.after(1 * MS, self.call, self._encode_snapshot, meta, snapshot, [])
 
@@ -721,7 +719,7 @@ class Process(TurnIO):
         self.world.after(delay, self.call, self._snapshot_written, meta, chunks)
 
     def _snapshot_written(self, meta: SnapshotMeta, chunks: list[bytes]) -> None:
-        self._is_snapshotting = False
+        self.is_snapshotting = False
         disk = self.host.disk
         if meta.index <= disk.snapshot.index:
             return  # a newer one was installed meanwhile
@@ -745,6 +743,7 @@ class Process(TurnIO):
         state_health.mark_copied()
         self._store(file)
         if self.crashes_at_next_snapshot and not self.simulation.faults.is_stopped:
+            self.simulation.coverage["crashes while receiving a snapshot"] += 1
             self._crash()
         self._crash_point()
         table = snapshots.restore(iter(file.chunks))

@@ -56,6 +56,7 @@ class LateReplyFault:
         if not self._is_active:
             self._end(leader, successor)
         elif any(each.core.leader_id == successor.id for each in followers):
+            self._simulation.coverage["late replies of an old leader"] += 1
             self._network.loss = 1.0
             self._ends_at = self._world.now + self._election_timeout // 3
             self._world.after(self._ends_at - self._world.now, self._end, leader, successor)

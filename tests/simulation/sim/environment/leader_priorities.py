@@ -78,7 +78,7 @@ class LeaderPriorities:
         while unlogged:
             id, _, _, sync_ms = unlogged.popleft()
             self._world.note(leader.id, f"hands over to {id}")
-            self._simulation.safety.coverage["handovers"] += 1
+            self._simulation.coverage["handovers"] += 1
             target = leader.sessions[id].peer_of(leader)
             own, priority = self.priority_of(leader.id), self.priority_of(id)
             if sync_ms:
@@ -94,7 +94,7 @@ class LeaderPriorities:
 
     def _check_disks(self, leader: Process, target: Process) -> None:
         """A slowdown that ends during the run may show in the latencies for a while longer."""
-        self._simulation.safety.coverage["handovers from slow disks"] += 1
+        self._simulation.coverage["handovers from slow disks"] += 1
         if "slow-disk" in self._knobs.faults or self._knobs.has_early_slow_disks:
             return
         # A restarted node has fewer earlier syncs in its average, which therefore rises sooner.

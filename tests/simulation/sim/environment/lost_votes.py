@@ -99,7 +99,7 @@ class LostVoteFault:
         report = None if process is None else process.core.reports.get(candidate.uuid)
         has_report = report is not None and report.term >= lost.term
         if process is not None and has_report and _is_durable(process.core, voter):
-            self._simulation.safety.coverage["lost votes"] += 1
+            self._simulation.coverage["lost votes"] += 1
             self._reconnect_all()
             self._isolate(candidate, [voter, leader])
             self._world.after(max(self._ends_at - self._world.now, 1), self._reconnect_all)

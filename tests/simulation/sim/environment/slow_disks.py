@@ -75,7 +75,7 @@ class SlowDisks(Phase):
             self._check_transfer_after_stall(followers[0])
         elif knobs.slow_disks == "leader" and len(simulation.hosts()) >= 3:
             self._check_failover_from_hung_disk()
-        simulation.safety.coverage["slow disk phases"] += 1
+        simulation.coverage["slow disk phases"] += 1
 
     def _speed_up(self) -> None:
         for host in self._simulation.hosts():
@@ -163,6 +163,7 @@ class SlowDisks(Phase):
             self._election(self._knobs.slow_sync),
             "I82: a leadership transfer fails on slow disks",
         )
+        self._simulation.coverage["transfers on slow disks"] += 1
 
     def _check_timeouts_are_normal(self) -> None:
         def is_normal(process: Process) -> bool:

@@ -29,9 +29,9 @@ class SlowLinks(Phase):
         self._await_recovery()
         if len(simulation.hosts()) >= 3:
             self._check_catch_up()
-            simulation.safety.coverage["slow link phases"] += 1
+            simulation.coverage["slow link phases"] += 1
         # With more servers, two rivals can each win a pre-vote without the other.
-        if len(simulation.hosts()) == 3 and self._knobs.breaks_ties and not self._knobs.lease:
+        if len(simulation.hosts()) == 3 and not self._knobs.lease:
             self._check_distant_failover()
 
     def _check_catch_up(self) -> None:

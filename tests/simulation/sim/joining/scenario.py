@@ -12,9 +12,6 @@ crash, pause, lose their volumes and are partitioned.
 Only the cases that docs/recovery.md lists as undetectable are left out: see `_on_round` and `_lose_volume`.
 """
 
-import argparse
-import secrets
-import sys
 from collections import Counter
 from collections.abc import Callable, Iterator
 from copy import deepcopy
@@ -28,9 +25,11 @@ from resplock.raft.entries import Configuration, SnapshotMeta
 from resplock.server.disk.file_contents import Rivalry
 from resplock.server.membership.formation import Replies
 from resplock.types import LockName
+from tests.simulation.sim.checkers.linearizable import NEVER
 from tests.simulation.sim.environment.world import MS, S, Violation, World, exponential_delay
 from tests.simulation.sim.joining.checks import JoiningChecker
 from tests.simulation.sim.joining.pods import STEP, Pod, PodNetwork, listing
+from tests.simulation.sim.report import Report
 from tests.unit.node.servers import Caller, acquire, image
 
 _PODS_MAX = 7
@@ -96,7 +95,7 @@ class Deployment:
         self._serial = 0
         self._backup: tuple[SnapshotMeta, list[bytes], dict[LockName, int]] | None = None
 
-    def run(self) -> str:
+    def run(self, until_us: int) -> str:
         """Run the seed, and return the violation, or an empty string if there is none."""
         self.world.after(STEP, self._step)
         self.world.after(self._fault_interval, self._inject_fault)
@@ -104,6 +103,8 @@ class Deployment:
         try:
             for delay in self._operate():
                 self.world.run(self.world.now + delay)
+                if self.world.now > until_us:
+                    break
         except Violation as violation:
             self.world.note("sim", f"VIOLATION {violation}")
             return str(violation)
@@ -623,31 +624,8 @@ class Deployment:
                 self.checker.check_grants(pod, up_to=last_token)
 
 
-def main(argv: list[str] | None = None) -> None:
-    """Run the command line. Exit with status 1 if a seed failed."""
-    parser = argparse.ArgumentParser(
-        prog="python -m tests.simulation.sim.joining", description=__doc__
-    )
-    parser.add_argument("seed", nargs="?", type=int, help="replay this seed and print its trace")
-    parser.add_argument("--seeds", type=int, default=100, help="the number of seeds (default: 100)")
-    parser.add_argument("--start", type=int, help="the first seed (default: a random one)")
-    options = parser.parse_args(argv)
-
-    def say(line: str) -> None:
-        sys.stdout.write(f"{line}\n")
-        sys.stdout.flush()
-
-    if options.seed is not None:
-        sys.exit(1 if Deployment(options.seed, say).run() else 0)
-    start = secrets.randbelow(10**12) if options.start is None else options.start
-    say(f"to repeat this campaign: --start {start} --seeds {options.seeds}")
-    failed, coverage = 0, Counter[str]()
-    for seed in range(start, start + options.seeds):
-        deployment = Deployment(seed)
-        if violation := deployment.run():
-            failed += 1
-            say(f"seed {seed}: {violation}")
-        coverage += deployment.coverage
-    say(", ".join(f"{count} {event}" for event, count in sorted(coverage.items())))
-    say(f"{failed} of {options.seeds} seeds failed")
-    sys.exit(1 if failed else 0)
+def simulate(seed: int, log: Callable[[str], None] | None = None, until_us: int = NEVER) -> Report:
+    """Run one seed, to its end or until just after `until_us`."""
+    deployment = Deployment(seed, log)
+    violation, world = deployment.run(until_us), deployment.world
+    return Report(seed, world.trace.digest(), violation, world.now, deployment.coverage)

@@ -1,12 +1,13 @@
-"""Mutation testing: each mutant adds one bug to the server, and the simulator must detect it.
+"""Mutation testing: each mutant adds one bug to the server, and a check must detect it.
 
-    python -m tests.simulation.sim.mutants                    list the mutants and the seeds that detect them
-    python -m tests.simulation.sim.mutants --search [NAME]    find and record new seeds
+    python -m tests.simulation.sim.mutants NAME               count the seeds that detect it, or run its test
+    python -m tests.simulation.sim.mutants NAME --trace 3     replay one seed with the mutant
+    python -m tests.simulation.sim.mutants                    run all directed tests with their mutants
 
-A mutant is a function that patches the code under test, and its docstring describes the bug.
-`mutants.json` records a seed for each. With the mutant, the seed must end in a violation; without it, the
-seed must pass. Any change to the code under test changes every run, so a recorded seed may stop detecting its
-mutant. The tests then try other seeds, which is slower, so record new ones.
+A mutant is a function that patches the code under test, and its docstring describes the bug. Any change to
+that code changes every run, so no seed is recorded. Instead, a mutant either has a scenario in which most
+seeds expose it, or names a directed test.
 
-`mutation` registers and applies mutants, `search` finds their seeds, and the other modules hold them.
+`mutation` registers and applies mutants, `detection` tries seeds, and `directed` runs tests. The other
+modules hold the mutants.
 """

@@ -13,6 +13,7 @@ from resplock.node.requests.pipeline import Pipeline
 from resplock.node.users_file import UsersFileProposer
 from resplock.operations import AclSetUser, Result
 from resplock.script import StatusReply
+from resplock.server.clients.parts.login import Login
 from resplock.state import users
 from resplock.state.components.records import CommittedUsersFile
 from resplock.state.redis.script_commands import ScriptContext
@@ -20,31 +21,14 @@ from resplock.state.table import LockTable
 from resplock.state.users import Users
 from tests.simulation.sim.environment.world import MS, S
 from tests.simulation.sim.mutants.mutation import (
-    ACL_USERS,
-    DENSE_PIPELINES,
-    USERS_FILES,
     Patch,
+    detected_by,
     edit_source,
     force_legacy_rule,
     mutant_with,
     mutate_restored,
 )
-
-LAGGING_LEADER = ACL_USERS | {
-    "members": 64,
-    "applied_per_turn": 1,
-    "committed_bytes_max": 1,
-    "sync": 4 * MS,
-    "sync_jitter": 8 * MS,
-    "delay": 100,
-    "jitter": 10 * MS,
-    "small_limits": {"BATCH_COMMANDS_TARGET": 1},
-    "faults": {},
-    "faulty": 4 * S,
-}
-"""Knobs for a run in which the leader applies one entry per turn, and syncs a new entry in most turns."""
-BRIEF_LEADERS = ACL_USERS | {"servers": 4, "members": 8, "faults": {"lost-vote": 300 * MS}}
-"""Knobs for a run in which leaders are deposed before they commit anything."""
+from tests.simulation.sim.scenarios import ACL_USERS, DENSE_PIPELINES, USERS_FILES
 
 
 @mutant_with(**ACL_USERS)
@@ -53,7 +37,7 @@ def leader_accepts_commands_checked_by_old_acl(patch: Patch) -> None:
     patch.setattr(RemoteBatch, "reject_if_outdated", lambda self, acl_index: False)
 
 
-@mutant_with(**ACL_USERS)
+@detected_by("unit/node/test_users.py", "test_later_commands_are_returned_with_outdated_one")
 def leader_proposes_part_of_rejected_batch(patch: Patch) -> None:
     """H10: the leader proposes part of a rejected batch, which the node then resubmits."""
     real = RemoteBatch.reject_if_outdated
@@ -65,7 +49,7 @@ def leader_proposes_part_of_rejected_batch(patch: Patch) -> None:
     patch.setattr(RemoteBatch, "reject_if_outdated", is_sent_back)
 
 
-@mutant_with(**ACL_USERS)
+@detected_by("unit/node/test_users.py", "test_acl_change_withdraws_commands_in_leader_backlog")
 def leader_keeps_backlog_after_acl_change(patch: Patch) -> None:
     """I15: the leader checks permissions when commands arrive, but not when it proposes them."""
     patch.setattr(Backlog, "reject_outdated_forwards", lambda self: None)
@@ -82,7 +66,9 @@ def returned_commands_skip_acl_recheck(patch: Patch) -> None:
     patch.setattr(Backlog, "reject_unauthorized", still_allowed)
 
 
-@mutant_with(**BRIEF_LEADERS | {"has_user_stalls": False})
+@detected_by(
+    "unit/node/requests/test_reply_order.py", "test_rejected_command_does_not_overtake_returned_one"
+)
 def rejected_batch_forgets_its_acl_index(patch: Patch) -> None:
     """H5: a returned rejection fails the ACL check, and its reply overtakes those of earlier commands."""
     real = Pipeline.reject
@@ -94,7 +80,7 @@ def rejected_batch_forgets_its_acl_index(patch: Patch) -> None:
     patch.setattr(Pipeline, "reject", reject)
 
 
-@mutant_with(**ACL_USERS)
+@detected_by("unit/node/test_users.py", "test_acl_changes_in_one_entry_affect_each_named_user")
 def acl_recheck_covers_only_last_change_of_turn(patch: Patch) -> None:
     """I15: when two users change in one turn, the first user's commands are not checked again."""
     real = Backlog.on_acl_change
@@ -108,13 +94,13 @@ def acl_recheck_covers_only_last_change_of_turn(patch: Patch) -> None:
     patch.setattr(Backlog, "on_acl_change", on_acl_change)
 
 
-@mutant_with(**ACL_USERS)
+@detected_by("unit/node/test_users.py", "test_new_leader_applies_acl_changes_before_proposing")
 def new_leader_ignores_unapplied_acl_changes(patch: Patch) -> None:
     """I15: a new leader ignores user changes that its predecessor acknowledged and it has not applied."""
     patch.setattr(Leader, "has_unapplied_user_changes", lambda self: False)
 
 
-@mutant_with(**LAGGING_LEADER)
+@detected_by("unit/node/test_users_barrier.py", "test_write_after_acked_revocation_is_rejected")
 def lagging_leader_ignores_committed_acl_changes(patch: Patch) -> None:
     """I15: a follower applies and acknowledges a user change before the leader has applied it."""
     patch.setattr(Leader, "raise_acl_barrier", lambda self: None)
@@ -149,7 +135,7 @@ def native_script_ignores_key_permissions(patch: Patch) -> None:
     edit_source(patch, Permissions.covers_script, "checker.allows_any_use(key)", "True")
 
 
-@mutant_with(**ACL_USERS, has_native_calls=True, has_read_lock_releases=True)
+@mutant_with(**ACL_USERS, has_native_calls=True)
 def native_script_ignores_undeclared_keys(patch: Patch) -> None:
     """I15: the native release of a read lock uses timeout keys that its user may not use."""
     edit_source(patch, Permissions.covers_script, "checker.allows_any_suffix(prefix)", "True")
@@ -196,13 +182,19 @@ def script_ignores_select(patch: Patch) -> None:
     patch.setattr(ScriptContext, "_select", lambda self, index: StatusReply(b"OK"))
 
 
-@mutant_with(**USERS_FILES)
+@detected_by(
+    "unit/state/snapshots/test_users_file.py",
+    "test_lower_or_equal_revision_changes_nothing_after_snapshot",
+)
 def only_proposer_checks_users_file_revision(patch: Patch) -> None:
     """I48: a lagging node submits its stale file, which replaces a newer one."""
     edit_source(patch, Users.load_file, "revision <= self", "revision == self")
 
 
-@mutant_with(**USERS_FILES | {"members": 1, "delay": 20 * MS, "faulty": 20 * S})
+@detected_by(
+    "unit/state/snapshots/test_users_file.py",
+    "test_lower_or_equal_revision_changes_nothing_after_snapshot",
+)
 def users_file_with_equal_revision_is_applied(patch: Patch) -> None:
     """I48: of two files with the same revision, the later one wins."""
     edit_source(patch, Users.load_file, "revision <= self", "revision < self")
@@ -220,7 +212,10 @@ def setuser_changes_user_from_file(patch: Patch) -> None:
     patch.setattr(Users, "is_from_file", lambda self, name: False)
 
 
-@mutant_with(**USERS_FILES)
+@detected_by(
+    "unit/state/snapshots/test_users_file.py",
+    "test_lower_or_equal_revision_changes_nothing_after_snapshot",
+)
 def snapshot_loses_users_file_revision(patch: Patch) -> None:
     """I10: a node that was restored from a snapshot would accept a stale file."""
 
@@ -240,3 +235,23 @@ def only_leader_submits_users_file(patch: Patch) -> None:
 def script_publishes_event_of_forbidden_key(patch: Patch) -> None:
     """I15: a script imitates the server on the channel of a key that its user may not write."""
     force_legacy_rule(patch, "scripts_publish_as_server", is_set=True)
+
+
+@detected_by(
+    "unit/server/clients/access_control/test_users.py",
+    "test_rejected_commands_stay_rejected_if_user_change_is_truncated",
+)
+def truncated_user_change_lowers_acl_index(patch: Patch) -> None:
+    """H5: a command takes effect after a later one was rejected, and its client gets that rejection."""
+    edit_source(
+        patch, Login.set_access, "max(self.acl_index, access.acl_index)", "access.acl_index"
+    )
+
+
+@detected_by(
+    "unit/node/requests/test_reply_order.py",
+    "test_acl_rejection_does_not_overtake_command_from_before_rebuild",
+)
+def batch_keeps_acl_index_that_rebuild_undoes(patch: Patch) -> None:
+    """H11: the rejection of a later command overtakes the reply to an earlier one."""
+    edit_source(patch, Backlog.on_acl_change, "min(batch.acl_index, acl_index)", "batch.acl_index")

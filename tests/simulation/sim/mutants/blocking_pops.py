@@ -12,13 +12,8 @@ from resplock.state.components.blocked_pops import BlockedPops
 from resplock.state.components.collections import Collection
 from resplock.state.redis import blocking_pops
 from resplock.state.table import LockTable
-from tests.simulation.sim.mutants.mutation import (
-    OVERRUNS,
-    WORKERS,
-    Patch,
-    mutant_with,
-    mutate_restored,
-)
+from tests.simulation.sim.mutants.mutation import Patch, detected_by, mutant_with, mutate_restored
+from tests.simulation.sim.scenarios import OVERRUNS, WORKERS
 
 
 @mutant_with(**WORKERS)
@@ -42,7 +37,9 @@ def item_for_disconnected_client_is_lost(patch: Patch) -> None:
     patch.setattr(blocking_pops, "_return_to_key", give_back)
 
 
-@mutant_with(**WORKERS)
+@detected_by(
+    "unit/state/redis/data_types/test_blocking_pops.py", "test_returned_items_keep_original_order"
+)
 def only_first_undelivered_item_is_returned(patch: Patch) -> None:
     """Only the first of a disconnected client's items is returned, and the others are lost."""
     real = blocking_pops._return_items
@@ -104,7 +101,7 @@ def snapshot_loses_items_in_transit(patch: Patch) -> None:
     mutate_restored(patch, forget)
 
 
-@mutant_with(**WORKERS)
+@detected_by("unit/node/blocking/test_item_reports.py", "test_report_is_retried_until_applied")
 def lost_item_claim_is_not_retried(patch: Patch) -> None:
     """An item stays in transit forever."""
 
@@ -130,3 +127,15 @@ def rollback_does_not_restore_popped_items(patch: Patch) -> None:
 def late_item_is_not_returned(patch: Patch) -> None:
     """An item that arrives too late is not returned by its node, the only one that could return it."""
     patch.setattr(Disconnects, "return_item", lambda self, ticket: self.items.deliver(ticket))
+
+
+@detected_by(
+    "unit/node/blocking/test_item_reports.py", "test_item_can_be_returned_before_reply_is_sent"
+)
+def item_is_reported_delivered_before_reply(patch: Patch) -> None:
+    """I14: the item is lost if its client's connection has closed when the reply is written."""
+
+    def deliver(self: ItemReports, ticket: int) -> None:
+        self._reportable[ticket] = None
+
+    patch.setattr(ItemReports, "deliver", deliver)

@@ -8,8 +8,8 @@ from resplock.operations import Cancelled
 from resplock.state.components.reply_cache import ReplyCache
 from resplock.state.legacy import old_locks
 from resplock.state.locks import cancellation, grants, releases
-from tests.simulation.sim.environment.world import S
-from tests.simulation.sim.mutants.mutation import QUEUES, Patch, mutant_with, mutate_restored
+from tests.simulation.sim.mutants.mutation import Patch, detected_by, mutant_with, mutate_restored
+from tests.simulation.sim.scenarios import QUEUES
 
 CANCELS = QUEUES | {"cancels": 0.5, "requests": 0.8}
 REACQUIRES = CANCELS | {"clients": 2, "keys": 2, "cancels": 0.9, "waits": 0.1, "on_close": 0.0}
@@ -28,7 +28,10 @@ def cancel_keeps_cached_grant(patch: Patch) -> None:
     patch.setattr(ReplyCache, "update", lambda self, cached: None)
 
 
-@mutant_with(**REACQUIRES)
+@detected_by(
+    "unit/state/locks/test_cancellation.py",
+    "test_cancel_keeps_hold_that_another_acquire_of_owner_relies_on",
+)
 def cancel_ends_hold_that_owner_acquired_again(patch: Patch) -> None:
     """I29: canceling the first acquire takes the lock away from a later acquire of the same owner."""
     patch.setattr(grants, "_record_reacquisition", lambda *_: None)
@@ -45,13 +48,19 @@ def hold_outlives_cancellation_of_all_its_acquires(patch: Patch) -> None:
     )
 
 
-@mutant_with(**REACQUIRES | {"kinds": ("reentrant",), "at_least": 0.9})
+@detected_by(
+    "unit/state/locks/test_cancellation.py",
+    "test_minimum_hold_time_applies_if_cancel_follows_release",
+)
 def cancel_after_release_skips_minimum_hold_time(patch: Patch) -> None:
     """I20: a job runs again, because a late cancellation ends the hold under which it has run."""
     patch.setattr(releases, "cooldowns_after_cancellation", lambda store, lock, hold: [])
 
 
-@mutant_with(**CANCELS)
+@detected_by(
+    "unit/state/locks/test_cancellation.py",
+    "test_cancel_keeps_hold_that_another_acquire_of_owner_relies_on",
+)
 def cancel_ends_earlier_hold_of_owner(patch: Patch) -> None:
     """I29: canceling an acquire that only extended a hold ends that hold."""
     real = ReplyCache.add
@@ -62,7 +71,9 @@ def cancel_ends_earlier_hold_of_owner(patch: Patch) -> None:
     patch.setattr(ReplyCache, "add", add)
 
 
-@mutant_with(**CANCELS | {"snapshot_entries": 20, "faults": {"kill": 1 * S}})
+@detected_by(
+    "unit/state/locks/test_cancellation.py", "test_grant_can_be_undone_after_snapshot_restore"
+)
 def snapshot_makes_grants_irrevocable(patch: Patch) -> None:
     """I10: a restored replica keeps a hold that the others undo."""
 

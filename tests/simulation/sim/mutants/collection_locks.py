@@ -17,21 +17,12 @@ from resplock.state.redis.native import NATIVE_BY_SHAPE
 from resplock.state.store import Store
 from resplock.state.table import LockTable
 from resplock.types import LockName, key_of
-from tests.simulation.sim.environment.world import MS, S
-from tests.simulation.sim.mutants.mutation import LIBRARIES, Patch, mutant_with, mutate_restored
+from tests.simulation.sim.environment.world import MS
+from tests.simulation.sim.mutants.mutation import Patch, detected_by, mutant_with, mutate_restored
+from tests.simulation.sim.scenarios import LIBRARIES
 from tests.simulation.sim.workloads import library_scripts
 
 _CLOCKS = LIBRARIES | {"faults": {"clock-jump": 800 * MS, "kill": 2000 * MS}}
-_RIVALS = LIBRARIES | {
-    "clients": 1,
-    "operations_per_s": 2,
-    "libraries": 2,
-    "has_library_rivals": True,
-    "lease": False,
-    "faults": {"sever": 1 * S},
-    "faulty": 20 * S,
-}
-"""Knobs with almost no writes on an isolated leader, and no lease to delay the election of its successor."""
 
 
 def _set_versions(found: Collection, version: int) -> None:
@@ -99,7 +90,9 @@ def snapshot_loses_element_versions(patch: Patch) -> None:
     mutate_restored(patch, forget)
 
 
-@mutant_with(**LIBRARIES, snapshot_entries=20)
+@detected_by(
+    "unit/state/redis/data_types/test_collections.py", "test_snapshot_ignores_later_element_changes"
+)
 def snapshot_includes_later_element_changes(patch: Patch) -> None:
     """Pitfall 22: a collection is not copied before it is changed."""
 
@@ -246,7 +239,9 @@ def deleted_key_keeps_elements(patch: Patch) -> None:
     patch.setattr(Collections, "remove", lambda self, name: self.get(name))
 
 
-@mutant_with(**_RIVALS)
+@detected_by(
+    "unit/node/requests/test_contended_fast_path.py", "test_deposed_leader_does_not_fast_reject"
+)
 def deposed_leader_rejects_script_from_stale_state(patch: Patch) -> None:
     """H1: a deposed leader rejects a script for a hash lock that was released under the new leader."""
     real = Pipeline.add_fast_rejected

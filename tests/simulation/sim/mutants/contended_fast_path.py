@@ -13,8 +13,9 @@ from resplock.operations import Answer
 from resplock.raft.core import RaftCore
 from resplock.state.dry_run import DryRun
 from resplock.types import TimestampMs
-from tests.simulation.sim.environment.world import MS, S
-from tests.simulation.sim.mutants.mutation import BUSY, Patch, mutant_with
+from tests.simulation.sim.environment.world import S
+from tests.simulation.sim.mutants.mutation import Patch, detected_by, mutant_with
+from tests.simulation.sim.scenarios import BUSY
 
 TRIES = BUSY | {"lease": False, "redirects": False}
 ISOLATED_LEADER = {"keys": 2, "tries": 0.9, "operations_per_s": 15, "faults": {"sever": 1 * S}}
@@ -49,7 +50,10 @@ def dry_run_raises_internal_error(patch: Patch) -> None:
     patch.setattr(DryRun, "try_apply", try_apply)
 
 
-@mutant_with(**TRIES | {"faults": {"transfer": 300 * MS, "kill": 1500 * MS}, "keys": 2})
+@detected_by(
+    "unit/node/requests/test_contended_fast_path.py",
+    "test_no_fast_rejection_before_first_commit_of_term",
+)
 def new_leader_rejects_try_from_stale_state(patch: Patch) -> None:
     """Thesis 6.4, step 1: a new leader rejects a try before it knows what its predecessor committed."""
     patch.setattr(
@@ -59,7 +63,9 @@ def new_leader_rejects_try_from_stale_state(patch: Patch) -> None:
     )
 
 
-@mutant_with(**TRIES | ISOLATED_LEADER)
+@detected_by(
+    "unit/node/requests/test_contended_fast_path.py", "test_deposed_leader_does_not_fast_reject"
+)
 def deposed_leader_rejects_try_from_stale_state(patch: Patch) -> None:
     """Thesis 6.4, step 3: a deposed leader rejects a try for a released lock, without a heartbeat round."""
     real = Pipeline.add_fast_rejected

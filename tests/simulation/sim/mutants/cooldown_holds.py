@@ -15,7 +15,8 @@ from resplock.state.table import LockTable
 from resplock.types import LockName
 from tests.simulation.sim.environment.world import MS
 from tests.simulation.sim.mutants.lock_table import patch_everywhere
-from tests.simulation.sim.mutants.mutation import QUEUES, Patch, mutant_with, mutate_restored
+from tests.simulation.sim.mutants.mutation import Patch, mutant_with, mutate_restored
+from tests.simulation.sim.scenarios import QUEUES
 
 COOLDOWNS = QUEUES | {
     "delays": 0.5,

@@ -45,22 +45,23 @@ from resplock.state.store import Store
 from resplock.state.table import LockTable
 from resplock.types import Index, LockName
 from tests.simulation.sim.environment.world import MS, S
-from tests.simulation.sim.knobs import Knobs
 from tests.simulation.sim.mutants.mutation import (
-    BUSY,
-    PAUSES,
     Patch,
+    detected_by,
     mutant,
-    mutant_when,
     mutant_with,
     mutate_restored,
 )
+from tests.simulation.sim.scenarios import BUSY, PAUSES, QUEUES
 
 CRASHES = {"kill": 1500 * MS, "partition": 1500 * MS}
 
-
-def _has(*faults: str) -> Callable[[Knobs], bool]:
-    return lambda knobs: knobs.servers > 1 and all(fault in knobs.faults for fault in faults)
+RESTORES = BUSY | {"snapshot_entries": 20, "faults": {"kill": 700 * MS}}
+"""Knobs for a run in which nodes often restart from a snapshot."""
+DISTANT = BUSY | {"redirects": False, "delay": 15 * MS, "loss": 0.0, "healed": 7 * S}
+"""Knobs for a run in which many commands are in flight between the nodes."""
+ISOLATED_LEADERS = DISTANT | {"faults": {"sever": 600 * MS}, "faulty": 10 * S}
+"""`DISTANT`, with leaders that lose their links."""
 
 
 # --- elections -----------------------------------------------------------------------------------
@@ -78,7 +79,9 @@ def hard_state_omits_vote(patch: Patch) -> None:
     patch.setattr(RaftCore, "unsaved_hard_state", without_vote)
 
 
-@mutant_with(servers=5, faults={"partition": 1500 * MS, "kill": 2000 * MS})
+@detected_by(
+    "unit/raft/test_elections.py", "test_voter_grants_one_vote_per_term_to_first_candidate"
+)
 def voter_votes_twice_in_one_term(patch: Patch) -> None:
     """Raft paper 5.2: a server ignores its existing vote in this term."""
     real = elections.on_vote_request
@@ -123,13 +126,16 @@ def quorum_is_half_of_voters(patch: Patch) -> None:
     patch.setattr(Membership, "activate_latest", take_effect)
 
 
-@mutant_with(servers=3, faults={"partition": 1500 * MS, "kill": 2000 * MS})
+@detected_by("unit/raft/test_elections.py", "test_vote_is_granted_only_to_up_to_date_log")
 def voter_ignores_log_up_to_date_check(patch: Patch) -> None:
     """Raft paper 5.4.1: voters do not check that the candidate's log is up to date."""
     patch.setattr(elections, "is_up_to_date", lambda replica, last_term, last_index: True)
 
 
-@mutant_when(_has("damage"))
+@detected_by(
+    "unit/raft/test_elections.py",
+    "test_server_with_lost_entries_cannot_vote_or_campaign_until_caught_up",
+)
 def server_with_lost_log_tail_votes(patch: Patch) -> None:
     """Pitfall 26: a server that lost its log's tail ignores its end-of-log mark and its peers' reports."""
     real = RaftCore.__init__
@@ -142,9 +148,8 @@ def server_with_lost_log_tail_votes(patch: Patch) -> None:
     patch.setattr(stale_disk, "on_log_report", lambda *_: None)
 
 
-@mutant_with(
-    servers=3,
-    faults={"old-copy": 700 * MS, "kill": 1000 * MS, "partition": 700 * MS},
+@detected_by(
+    "unit/raft/test_stale_disk.py", "test_stale_server_cannot_vote_or_campaign_until_caught_up"
 )
 def server_with_stale_disk_votes(patch: Patch) -> None:
     """Pitfall 26: the ack watermarks that peers keep for this server are ignored."""
@@ -160,13 +165,17 @@ def new_leader_appends_no_no_op(patch: Patch) -> None:
 # --- the log -------------------------------------------------------------------------------------
 
 
-@mutant_when(_has("kill", "partition"))
+@detected_by(
+    "unit/raft/test_pitfalls.py", "test_figure_8_entry_of_earlier_term_is_not_committed_by_counting"
+)
 def leader_commits_entry_of_earlier_term(patch: Patch) -> None:
     """Pitfall 1; Raft paper, figure 8: an entry of an earlier term is committed by counting replicas."""
     patch.setattr(replication, "may_commit_by_count", lambda replica, index: True)
 
 
-@mutant_when(lambda knobs: knobs.overlaps and knobs.servers > 2)
+@detected_by(
+    "unit/raft/test_replication.py", "test_leader_counts_itself_toward_quorum_only_after_sync"
+)
 def leader_counts_own_unwritten_entries(patch: Patch) -> None:
     """Pitfall 2: entries that only the followers have synced are committed."""
 
@@ -200,13 +209,13 @@ def lazy_followers_never_get_entries(patch: Patch) -> None:
     patch.setattr(replication, "choose_eager_followers", choose_eager_followers)
 
 
-@mutant_when(lambda knobs: knobs.reorders and knobs.servers > 1)
+@detected_by("unit/raft/test_pitfalls.py", "test_delayed_short_append_does_not_truncate_log")
 def delayed_short_append_truncates_log(patch: Patch) -> None:
     """Pitfall 3: a delayed, shorter append truncates the entries after it."""
     patch.setattr(follower, "first_missing", lambda replica, entries: 0)
 
 
-@mutant
+@mutant_with(**ISOLATED_LEADERS)
 def follower_keeps_conflicting_entries(patch: Patch) -> None:
     """Raft paper 5.3: entries are matched by index alone, ignoring their terms."""
 
@@ -217,14 +226,7 @@ def follower_keeps_conflicting_entries(patch: Patch) -> None:
     patch.setattr(follower, "first_missing", first_missing)
 
 
-@mutant_with(
-    servers=3,
-    operations_per_s=60,
-    lease=False,
-    delay=2 * MS,
-    loss=0.1,
-    faults={"partition": 1000 * MS, "kill": 2000 * MS},
-)
+@detected_by("unit/raft/test_replication.py", "test_heartbeat_commits_only_if_index_and_term_match")
 def heartbeat_commits_without_term_check(patch: Patch) -> None:
     """Pitfall 4: a follower commits without checking the term at the leader's commit index."""
     real = follower.on_heartbeat
@@ -251,7 +253,9 @@ def leader_counts_sent_entries_as_acknowledged(patch: Patch) -> None:
     patch.setattr(Progress, "on_sent", sent)
 
 
-@mutant_when(_has("damage"))
+@detected_by(
+    "unit/raft/test_broken_links.py", "test_leader_resets_and_recovers_progress_when_peer_restarts"
+)
 def leader_keeps_match_index_of_restarted_follower(patch: Patch) -> None:
     """The leader keeps the match index of a follower that lost its log's tail, and never resends it."""
     patch.setattr(replication, "on_peer_restarted", lambda replica, id: None)
@@ -275,7 +279,7 @@ def read_waits_for_removed_follower(patch: Patch) -> None:
     patch.setattr(proposals, "replication", without_confirmation)
 
 
-@mutant_with(**BUSY, lease=False, delay=10 * MS, faults=PAUSES)
+@detected_by("unit/raft/test_reads.py", "test_reply_to_earlier_round_does_not_confirm_newer_read")
 def old_heartbeat_reply_confirms_new_read(patch: Patch) -> None:
     """Pitfall 9: the reply to an older heartbeat confirms a newer read."""
     real = ReadQueue.confirm
@@ -286,7 +290,7 @@ def old_heartbeat_reply_confirms_new_read(patch: Patch) -> None:
     patch.setattr(ReadQueue, "confirm", confirm)
 
 
-@mutant_when(_has("kill"))
+@detected_by("unit/raft/test_reads.py", "test_read_is_rejected_until_leader_commits_noop")
 def new_leader_serves_reads_before_no_op_commits(patch: Patch) -> None:
     """Pitfall 8: a new leader serves reads before it knows the commit index."""
 
@@ -298,7 +302,9 @@ def new_leader_serves_reads_before_no_op_commits(patch: Patch) -> None:
     patch.setattr(RaftCore, "read_index", read_index)
 
 
-@mutant_with(**BUSY, lease=True, drift_permille=0, faults=PAUSES)
+@detected_by(
+    "unit/raft/test_lease.py", "test_lease_expires_before_election_timeout_despite_clock_drift"
+)
 def lease_outlasts_election_timeout(patch: Patch) -> None:
     """Pitfall 10: a new leader can be elected while the old one still serves lease reads."""
     real = Lease.__init__
@@ -309,7 +315,7 @@ def lease_outlasts_election_timeout(patch: Patch) -> None:
     patch.setattr(Lease, "__init__", init)
 
 
-@mutant
+@mutant_with(**DISTANT | {"faults": {"partition": 1 * S}, "faulty": 10 * S})
 def follower_serves_reads_from_local_state(patch: Patch) -> None:
     """A follower serves queries from its own, possibly stale, state."""
     real = Forwarder.forward
@@ -327,7 +333,7 @@ def follower_serves_reads_from_local_state(patch: Patch) -> None:
 # --- membership ----------------------------------------------------------------------------------
 
 
-@mutant_with(servers=3, jitter=10 * MS, faults={"membership": 2000 * MS, "slow-disk": 500 * MS})
+@detected_by("unit/node/test_forwarding.py", "test_ack_from_wiped_server_does_not_count_for_quorum")
 def learners_count_toward_commit_quorum(patch: Patch) -> None:
     """Pitfall 16: learners count toward the commit quorum."""
     real = Replica.update_peers
@@ -339,7 +345,7 @@ def learners_count_toward_commit_quorum(patch: Patch) -> None:
     patch.setattr(Replica, "update_peers", update_peers)
 
 
-@mutant_when(_has("membership"))
+@detected_by("unit/raft/test_membership.py", "test_change_is_rejected_while_another_is_uncommitted")
 def membership_changes_overlap(patch: Patch) -> None:
     """Pitfall 14: membership changes overlap, and do not wait for a commit in the current term."""
     patch.setattr(
@@ -354,7 +360,7 @@ def membership_changes_overlap(patch: Patch) -> None:
     )
 
 
-@mutant_with(servers=3, faults={"membership": 200 * MS, "partition": 700 * MS})
+@detected_by("unit/raft/test_membership.py", "test_truncated_configuration_is_reverted")
 def truncated_configuration_stays_active(patch: Patch) -> None:
     """Pitfall 15: truncating a configuration entry does not revert the configuration."""
 
@@ -367,7 +373,7 @@ def truncated_configuration_stays_active(patch: Patch) -> None:
     patch.setattr(Membership, "truncate", truncate)
 
 
-@mutant_when(_has("membership"))
+@mutant_with(**BUSY | {"faults": {"membership": 1 * S}})
 def configuration_takes_effect_only_when_applied(patch: Patch) -> None:
     """Pitfall 15: a configuration takes effect when it is applied instead of when it is appended."""
     real = Applier.apply
@@ -397,7 +403,7 @@ def wiped_server_votes_under_old_identity(patch: Patch) -> None:
     patch.setattr(elections, "may_vote", may_vote)
 
 
-@mutant_when(_has("membership"))
+@detected_by("unit/node/cluster/test_membership.py", "test_new_server_is_learner_until_caught_up")
 def learner_is_promoted_before_catching_up(patch: Patch) -> None:
     """Pitfall 16: a lagging learner is promoted. Voters also accept a candidate that is one index behind."""
     patch.setattr(proposals, "check_new_voter", lambda replica, configuration: None)
@@ -424,7 +430,7 @@ def installed_snapshot_keeps_old_configuration(patch: Patch) -> None:
     patch.setattr(Membership, "reset", restart)
 
 
-@mutant
+@mutant_with(**RESTORES)
 def snapshot_loses_last_version(patch: Patch) -> None:
     """I3: fencing tokens can be reissued."""
 
@@ -434,7 +440,9 @@ def snapshot_loses_last_version(patch: Patch) -> None:
     mutate_restored(patch, change)
 
 
-@mutant
+@detected_by(
+    "unit/state/locks/test_waiting.py", "test_restored_replica_expires_cached_replies_in_same_order"
+)
 def snapshot_loses_reply_cache(patch: Patch) -> None:
     """I9: a repeated REQUEST has a second effect on this replica."""
 
@@ -445,7 +453,7 @@ def snapshot_loses_reply_cache(patch: Patch) -> None:
     mutate_restored(patch, change)
 
 
-@mutant
+@mutant_with(**RESTORES)
 def snapshot_loses_lock(patch: Patch) -> None:
     """Pitfall 23: one hold is missing on this replica."""
 
@@ -456,7 +464,9 @@ def snapshot_loses_lock(patch: Patch) -> None:
     mutate_restored(patch, change)
 
 
-@mutant
+@detected_by(
+    "unit/state/locks/test_cooldown_holds.py", "test_snapshot_preserves_cooldowns_slots_and_waiters"
+)
 def snapshot_loses_expiry_timers(patch: Patch) -> None:
     """Pitfall 23: holds that were restored from a snapshot never expire."""
 
@@ -466,7 +476,7 @@ def snapshot_loses_expiry_timers(patch: Patch) -> None:
     mutate_restored(patch, change)
 
 
-@mutant
+@mutant_with(**RESTORES)
 def snapshot_claims_unapplied_index(patch: Patch) -> None:
     """Pitfall 22: a snapshot claims the log's last index, which is not applied yet."""
     real = SnapshotManager.start
@@ -479,7 +489,7 @@ def snapshot_claims_unapplied_index(patch: Patch) -> None:
     patch.setattr(SnapshotManager, "start", start)
 
 
-@mutant_when(_has("wipe"))
+@mutant_with(**RESTORES | {"tail_bytes_max": 1, "faults": {"partition": 1 * S}})
 def installed_snapshot_keeps_old_state_machine(patch: Patch) -> None:
     """Pitfall 20: installing a snapshot replaces the log but not the state machine."""
     real = Node.install
@@ -521,7 +531,7 @@ def log_is_compacted_during_snapshot_transfer(patch: Patch) -> None:
 # --- time ----------------------------------------------------------------------------------------
 
 
-@mutant
+@mutant_with(**BUSY | {"faults": {"transfer": 300 * MS}})
 def replicated_clock_goes_back_on_leader_change(patch: Patch) -> None:
     """A new leader resumes the replicated clock 100 ms too early, so timestamps can decrease."""
     real = ReplicatedClock.start
@@ -532,7 +542,7 @@ def replicated_clock_goes_back_on_leader_change(patch: Patch) -> None:
     patch.setattr(ReplicatedClock, "start", start)
 
 
-@mutant
+@detected_by("unit/node/test_node.py", "test_ttl_does_not_run_without_leader")
 def replicated_clock_jumps_ahead_on_leader_change(patch: Patch) -> None:
     """The replicated clock jumps ahead on a leader change, so holds expire early."""
     real = ReplicatedClock.start
@@ -543,7 +553,7 @@ def replicated_clock_jumps_ahead_on_leader_change(patch: Patch) -> None:
     patch.setattr(ReplicatedClock, "start", start)
 
 
-@mutant
+@detected_by("unit/node/test_node.py", "test_wall_clock_jump_logs_new_offset_and_keeps_ttl")
 def leader_timestamps_entries_with_wall_clock(patch: Patch) -> None:
     """Pitfall 31: the leader timestamps entries with the wall clock, which can jump."""
     real = Node.start_turn
@@ -575,7 +585,7 @@ def holds_expire_by_local_clock(patch: Patch) -> None:
 # --- the node ------------------------------------------------------------------------------------
 
 
-@mutant
+@mutant_with(**ISOLATED_LEADERS)
 def in_doubt_command_is_reported_as_rejected(patch: Patch) -> None:
     """H5: a command that took effect is reported as rejected."""
     real = Pipeline.mark_in_doubt
@@ -589,7 +599,7 @@ def in_doubt_command_is_reported_as_rejected(patch: Patch) -> None:
     patch.setattr(Pipeline, "mark_in_doubt", mark_in_doubt)
 
 
-@mutant
+@mutant_with(**ISOLATED_LEADERS)
 def in_doubt_acquire_is_reported_as_granted(patch: Patch) -> None:
     """An acquire with an unknown outcome is reported as granted."""
     real = Pipeline.mark_in_doubt
@@ -608,7 +618,7 @@ def in_doubt_acquire_is_reported_as_granted(patch: Patch) -> None:
     patch.setattr(Pipeline, "mark_in_doubt", mark_in_doubt)
 
 
-@mutant
+@mutant_with(**ISOLATED_LEADERS)
 def in_doubt_command_is_forwarded_again(patch: Patch) -> None:
     """Pitfall 33: commands are forwarded again after their link breaks."""
 
@@ -651,7 +661,7 @@ def proposal_gets_results_of_overwriting_entry(patch: Patch) -> None:
     patch.setattr(Pipeline, "take", take)
 
 
-@mutant_with(servers=3, faults={"partition": 1500 * MS, **PAUSES})
+@detected_by("unit/node/test_node.py", "test_proposals_are_in_doubt_after_leadership_loss")
 def deposed_leader_resubmits_proposals(patch: Patch) -> None:
     """A deposed leader resubmits proposals that its successor may have committed."""
     real = Leader.step_down
@@ -677,9 +687,7 @@ def forwarded_reply_goes_to_wrong_batch(patch: Patch) -> None:
     patch.setattr(Pipeline, "position_of", position_of)
 
 
-@mutant_with(
-    servers=3, redirects=False, delay=30 * MS, operations_per_s=40, faults={"transfer": 3000 * MS}
-)
+@detected_by("unit/node/test_forwarding.py", "test_command_forwarded_in_old_term_is_not_proposed")
 def leader_proposes_batch_forwarded_for_other_term(patch: Patch) -> None:
     """A forwarded batch is proposed in a term other than the one it names, and may also be returned."""
     real = Leader.on_forwarded_request
@@ -792,7 +800,7 @@ def repeated_acquire_shortens_ttl(patch: Patch) -> None:
     patch.setattr(table, "extend", extend)
 
 
-@mutant_with(servers=3, operations_per_s=40, faults={"kill": 1200 * MS})
+@mutant_with(**QUEUES | {"requests": 0.9, "late_copies": 0.5})
 def acquire_ignores_request_id(patch: Patch) -> None:
     """I9: a repeated REQUEST has a second effect."""
     patch.setattr(
@@ -820,7 +828,9 @@ def owner_index_records_only_one_lock(patch: Patch) -> None:
     patch.setattr(MultiMap, "remove", remove)
 
 
-@mutant
+@detected_by(
+    "unit/state/locks/test_cooldown_holds.py", "test_break_with_version_does_not_end_cooldown"
+)
 def break_ignores_fencing_token(patch: Patch) -> None:
     """A LOCK.BREAK for an earlier hold breaks a newer one."""
     real = LockTable.break_lock

@@ -22,7 +22,13 @@ from resplock.state.table import LockTable
 from resplock.types import NodeId
 from tests.simulation.sim.environment.world import MS, S
 from tests.simulation.sim.knobs import PREVIOUS_LEVEL
-from tests.simulation.sim.mutants.mutation import Patch, edit_source, mutant_with, mutate_restored
+from tests.simulation.sim.mutants.mutation import (
+    Patch,
+    detected_by,
+    edit_source,
+    mutant_with,
+    mutate_restored,
+)
 
 _LIGHT = {"servers": 3, "clients": 4, "operations_per_s": 20, "faulty": 10 * S}
 UPGRADES = _LIGHT | {"is_upgrade": True, "faults": {"update": 1 * S}}
@@ -43,7 +49,7 @@ def feature_level_rises_with_only_majority_support(patch: Patch) -> None:
     patch.setattr(Upgrade, "common_level", property(agreed))
 
 
-@mutant_with(**UPGRADES)
+@detected_by("unit/node/cluster/test_upgrade.py", "test_disconnected_node_blocks_upgrade")
 def disconnected_member_keeps_reported_feature_level(patch: Patch) -> None:
     """A disconnected member is assumed to keep its release, although it may have been rolled back."""
     patch.setattr(Upgrade, "on_link_down", lambda self, peer: None)
@@ -74,13 +80,15 @@ def admission_ignores_commands_in_transactions(patch: Patch) -> None:
     patch.setattr(admission, "required_level", lambda operation: type_level(type(operation)))
 
 
-@mutant_with(**UPGRADES)
+@detected_by(
+    "unit/node/cluster/test_upgrade.py", "test_level_rises_after_delay_once_all_nodes_support_it"
+)
 def feature_level_rises_without_delay(patch: Patch) -> None:
     """I55: the operator has no time to roll back."""
     edit_source(patch, Upgrade.poll, "self._after_ms <= now_ms - since_ms", "self._after_ms")
 
 
-@mutant_with(**UPGRADES)
+@detected_by("unit/node/cluster/test_upgrade.py", "test_node_on_older_release_blocks_upgrade")
 def raft_upgrade_ignores_other_members(patch: Patch) -> None:
     """I101: RAFT.UPGRADE overrides not only the delay, but also a member with the previous release."""
     real = MembershipManager._raise_on_request
@@ -93,7 +101,10 @@ def raft_upgrade_ignores_other_members(patch: Patch) -> None:
     patch.setattr(MembershipManager, "_raise_on_request", raise_on_request)
 
 
-@mutant_with(**UPGRADES, snapshot_entries=20)
+@detected_by(
+    "unit/state/memory/test_reply_budget.py",
+    "test_replies_of_previous_level_stop_counting_and_are_kept",
+)
 def snapshot_loses_feature_level(patch: Patch) -> None:
     """A node reverts to the old feature level after a restart."""
 
@@ -114,7 +125,9 @@ def member_removal_resets_feature_level(patch: Patch) -> None:
     patch.setattr(configurations, "without_member", without)
 
 
-@mutant_with(**UPGRADES)
+@detected_by(
+    "unit/node/cluster/test_upgrade.py", "test_level_rises_after_delay_once_all_nodes_support_it"
+)
 def feature_level_rises_without_log_entry(patch: Patch) -> None:
     """The leader raises its feature level without a log entry."""
     real = Applier.apply
@@ -170,7 +183,9 @@ def _raise_immediately_to(patch: Patch, level: str) -> None:
     edit_source(patch, MembershipManager.work, old, f"self._raise_level({level})")
 
 
-@mutant_with(**STORED)
+@detected_by(
+    "unit/node/cluster/test_upgrade.py", "test_raise_to_floor_keeps_rollback_period_of_next_level"
+)
 def immediate_raise_goes_beyond_floor(patch: Patch) -> None:
     """I55: an upgrade from an old level skips the rollback period of the newest one."""
     _raise_immediately_to(patch, "max(self._upgrade.common_level, self._upgrade.floor)")

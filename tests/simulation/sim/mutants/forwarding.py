@@ -14,17 +14,9 @@ from resplock.node.requests.forwarded_outcomes import origins_of, resolve
 from resplock.node.requests.pipeline import Pipeline
 from resplock.operations import RecordOrigins
 from tests.simulation.sim.environment.world import MS, S
-from tests.simulation.sim.mutants.mutation import (
-    ACL_USERS,
-    BUSY,
-    DENSE_PIPELINES,
-    Patch,
-    edit_source,
-    mutant_with,
-)
-from tests.simulation.sim.small_limits import PIPELINE_DEPTH, batch_limits
+from tests.simulation.sim.mutants.mutation import Patch, detected_by, edit_source, mutant_with
+from tests.simulation.sim.scenarios import ACL_USERS, DENSE_PIPELINES
 
-KILLS = BUSY | {"redirects": False, "faults": {"kill": 1 * S}}
 BROKEN_LINKS = ACL_USERS | {
     "delay": 15 * MS,
     "jitter": 10 * MS,
@@ -34,13 +26,19 @@ BROKEN_LINKS = ACL_USERS | {
 """Knobs for a run in which links break with commands in flight, and clients pipeline commands."""
 
 
-@mutant_with(**KILLS)
+@detected_by(
+    "unit/node/requests/test_forwarded_outcomes.py",
+    "test_command_logged_by_crashed_leader_is_resolved_from_log",
+)
 def follower_resubmits_commands_already_in_log(patch: Patch) -> None:
     """H10: a follower resubmits its commands without checking the log for them."""
     patch.setattr(Pipeline, "on_origin_applied", lambda self, origin, outcomes: None)
 
 
-@mutant_with(**KILLS | {"tries": 0.5, "keys": 2})
+@detected_by(
+    "unit/node/requests/test_forwarded_outcomes.py",
+    "test_lost_fast_rejection_is_not_retried_after_later_command",
+)
 def batch_origins_count_rejected_commands(patch: Patch) -> None:
     """A follower mistakes the results of another client's commands for its own."""
 
@@ -73,17 +71,9 @@ def lost_command_is_resubmitted_after_later_one(patch: Patch) -> None:
     patch.setattr(pipeline, "resolve", resolved)
 
 
-@mutant_with(
-    **BROKEN_LINKS
-    | {
-        "has_user_stalls": False,
-        "redirects": False,
-        "user_change_interval": 1 * S,
-        "user_burst_interval": 60 * MS,
-        "sync": 4 * MS,
-        "faults": {"late-replies": 200 * MS},
-        "small_limits": batch_limits(PIPELINE_DEPTH, PIPELINE_DEPTH + 1, 2 * PIPELINE_DEPTH),
-    }
+@detected_by(
+    "unit/node/requests/test_forwarded_outcomes.py",
+    "test_new_leader_does_not_return_rejected_commands_of_peer",
 )
 def new_leader_returns_rejected_commands_of_peers(patch: Patch) -> None:
     """H5, H10: a peer also resubmits its later commands, which the new leader proposes.
@@ -94,9 +84,8 @@ def new_leader_returns_rejected_commands_of_peers(patch: Patch) -> None:
     patch.setattr(Backlog, "_reject_forwarded", lambda self, result: None)
 
 
-@mutant_with(
-    **KILLS
-    | {"faults": {}, "election_timeout_ms": 200, "applied_per_turn": 1, "piece_pause": 300 * MS}
+@detected_by(
+    "unit/node/test_long_entries.py", "test_batch_that_times_out_during_apply_gets_one_reply"
 )
 def timed_out_batch_gets_second_reply(patch: Patch) -> None:
     """H10: a deposed leader replies INDOUBT halfway through an entry, and replies again at its end."""
@@ -110,7 +99,9 @@ def timed_out_batch_gets_second_reply(patch: Patch) -> None:
     patch.setattr(Pipeline, "on_applied", applied)
 
 
-@mutant_with(**BUSY | {"redirects": True, "faults": {}, "faulty": 2 * S, "healed": 1 * S})
+@detected_by(
+    "unit/node/test_forwarding.py", "test_lagging_follower_serves_readonly_reads_linearizably"
+)
 def follower_serves_readonly_reads_locally(patch: Patch) -> None:
     """H1: as in 0.11.0, a follower evaluates the reads of a READONLY connection on its own state."""
     edit_source(

@@ -4,13 +4,14 @@ from typing import Any
 
 from resplock.state.components.hold_index import HoldIndex
 from resplock.state.store import Store
-from tests.simulation.sim.mutants.mutation import QUEUES, Patch, mutant_with
+from tests.simulation.sim.mutants.mutation import Patch, detected_by, mutant_with
+from tests.simulation.sim.scenarios import QUEUES
 
 SHARED = QUEUES | {"several": 0.0, "keys": 2, "kinds": ("shared", "semaphore")}
 """Knobs for a run in which locks have several holders."""
 
 
-@mutant_with(**SHARED)
+@detected_by("unit/state/locks/test_many_holders.py", "test_snapshots_and_digests_match_0_11_0")
 def renewal_keeps_old_end_time_in_hold_index(patch: Patch) -> None:
     """I11: the hold index keeps the end time from before the renewal, and the hold expires early."""
     real = HoldIndex._replace

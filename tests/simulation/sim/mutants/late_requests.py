@@ -6,14 +6,14 @@ from resplock.state.components.reply_cache import ReplyCache
 from resplock.state.locks import acquire, grants, releases, renewals, requests, ties
 from resplock.state.store import Store
 from resplock.state.table import LockTable
-from tests.simulation.sim.environment.world import S
 from tests.simulation.sim.mutants.mutation import (
-    QUEUES,
     Patch,
+    detected_by,
     edit_source,
     force_legacy_rule,
     mutant_with,
 )
+from tests.simulation.sim.scenarios import QUEUES
 from tests.simulation.sim.workloads.acquire_options import options_of
 
 LATE_COPIES = QUEUES | {"late_copies": 0.5, "requests": 0.8, "on_close": 0.8}
@@ -23,7 +23,10 @@ REUSED_IDS = QUEUES | {"reused_ids": 0.8, "requests": 0.9, "cancels": 0.5}
 FULL_CACHE = QUEUES | {"requests": 0.9, "requests_max": 40, "requests_per_light_user": 3}
 
 
-@mutant_with(**LATE_COPIES)
+@detected_by(
+    "unit/state/components/test_table_components.py",
+    "test_repeated_request_for_ended_grant_returns_lost",
+)
 def replayed_grant_hides_ended_hold(patch: Patch) -> None:
     """etcd issue 11456: a repeated REQUEST reports a grant whose hold has ended."""
     edit_source(patch, requests.replay_cached_reply, "ops.Lost(outcome.version)", "outcome")
@@ -51,9 +54,9 @@ def repeated_enqueue_takes_onclose_tie(patch: Patch) -> None:
     patch.setattr(ties, "inherited_clients", lambda waiter, options: ())
 
 
-@mutant_with(
-    **LATE_COPIES
-    | {"vanishes": 0.0, "operations_per_s": 3, "late_copies": 1.0, "keys": 8, "faulty": 25 * S}
+@detected_by(
+    "unit/state/locks/test_late_requests.py",
+    "test_former_connection_must_close_before_hold_is_released",
 )
 def former_connection_stays_open(patch: Patch) -> None:
     """H9: an idle connection keeps a lock whose tie has moved to a connection that has closed."""
@@ -66,13 +69,18 @@ def abandoned_request_ties_untied_hold(patch: Patch) -> None:
     patch.setattr(ties, "_is_relied_on_elsewhere", lambda hold, sender: False)
 
 
-@mutant_with(**MIXED_OPTIONS | {"lock_transactions": 0.5, "on_close": 0.3})
+@detected_by(
+    "unit/state/locks/test_late_requests.py",
+    "test_renewal_does_not_let_request_tie_another_connections_hold",
+)
 def renewal_hides_other_connection(patch: Patch) -> None:
     """I65: a connection that has renewed a hold can tie it, although another one relies on it."""
     force_legacy_rule(patch, "forgets_other_connections", is_set=True)
 
 
-@mutant_with(**TRANSACTIONS)
+@detected_by(
+    "unit/state/locks/test_renewal_sequence.py", "test_late_keepalive_does_not_undo_extension"
+)
 def keepalive_ignores_sequence(patch: Patch) -> None:
     """I68: a late LOCK.KEEPALIVE undoes an extension."""
     call = "set_ttl(store, name, left, hold, operation.ttl_ms"
@@ -92,13 +100,16 @@ def outdated_sequence_removes_expiry(patch: Patch) -> None:
     force_legacy_rule(patch, "outdated_sequence_removes_expiry", is_set=True)
 
 
-@mutant_with(**TRANSACTIONS)
+@detected_by("unit/state/locks/test_renewal_sequence.py", "test_request_does_not_lower_stored_ttl")
 def abandoned_request_lowers_stored_ttl(patch: Patch) -> None:
     """I68: after a late acquire, the renewals without TTL are too short."""
     force_legacy_rule(patch, "request_shortens_stored_ttl", is_set=True)
 
 
-@mutant_with(**TRANSACTIONS)
+@detected_by(
+    "unit/state/locks/test_cancellation.py",
+    "test_acquires_of_transaction_are_canceled_like_single_ones",
+)
 def cancellation_ignores_order_in_transaction(patch: Patch) -> None:
     """I51: an earlier step of the same transaction inherits a canceled reentrant acquisition."""
     force_legacy_rule(patch, "reacquisitions_are_unordered", is_set=True)
@@ -128,7 +139,7 @@ def untied_grant_inherits_abandoned_tie(patch: Patch) -> None:
     patch.setattr(ties, "_after_untied_grant", lambda terms, sender: terms)
 
 
-@mutant_with(**MIXED_OPTIONS | {"delays": 0.9})
+@detected_by("unit/state/locks/test_late_requests.py", "test_request_never_shortens_lock_delay")
 def abandoned_request_shortens_delay(patch: Patch) -> None:
     """I65: a late request replaces a hold's DELAY with a shorter one."""
     patch.setattr(
@@ -163,7 +174,9 @@ def holder_gets_slot_beyond_its_limit(patch: Patch) -> None:
     patch.setattr(acquire, "slot_beyond_limit_error", lambda hold, options: None)
 
 
-@mutant_with(**FULL_CACHE)
+@detected_by(
+    "unit/state/locks/test_request_eviction.py", "test_flood_does_not_evict_other_clients_requests"
+)
 def full_cache_evicts_oldest_request(patch: Patch) -> None:
     """I52: one client's flood makes the other clients' retries count twice."""
     edit_source(patch, ReplyCache._make_room, "not self._evicts_heaviest", "True")

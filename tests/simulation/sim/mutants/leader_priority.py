@@ -6,7 +6,7 @@ from resplock.node.cluster.leader_priority import PriorityPolicy
 from resplock.node.cluster.reachability import Prober, Survey
 from resplock.node.node import Node
 from tests.simulation.sim.environment.world import MS, S
-from tests.simulation.sim.mutants.mutation import Patch, mutant_with
+from tests.simulation.sim.mutants.mutation import Patch, detected_by, mutant_with
 
 PRIORITIES = {
     "servers": 3,
@@ -25,7 +25,7 @@ CUT_LINKS = CRASH_LOOP | {"faults": {"crash-loop": 200 * MS, "cut-followers": 1 
 """The preferred node often returns to find its link to the other follower cut."""
 
 
-@mutant_with(**CRASH_LOOP)
+@detected_by("unit/node/cluster/test_leader_priority.py", "test_failed_transfer_doubles_probation")
 def short_tenure_does_not_extend_probation(patch: Patch) -> None:
     """I31: leadership flaps to a preferred node that crashes in a loop."""
     patch.setattr(PriorityPolicy, "back_off", lambda self, record: None)
@@ -79,13 +79,19 @@ def handover_ignores_reachability(patch: Patch) -> None:
     patch.setattr(PriorityPolicy, "unreached_by", lambda self, id: [])
 
 
-@mutant_with(**CUT_LINKS)
+@detected_by(
+    "unit/node/cluster/test_leader_priority.py",
+    "test_reports_from_before_a_priority_change_are_ignored",
+)
 def survey_keeps_stale_reports(patch: Patch) -> None:
     """I34: a link that was confirmed once stays confirmed."""
     patch.setattr(Survey, "discard", lambda self: None)
 
 
-@mutant_with(**CUT_LINKS | {"leader_priorities": (2, 0, 0)})
+@detected_by(
+    "unit/node/cluster/test_leader_priority.py",
+    "test_transfer_waits_until_target_reaches_every_follower",
+)
 def open_link_counts_as_probe_reply(patch: Patch) -> None:
     """I34: a link that silently drops packets is reported as working until it times out."""
     real = Prober.probe

@@ -26,7 +26,8 @@ from resplock.state.locks import (
 from resplock.state.snapshots import codec
 from resplock.state.store import Store
 from tests.simulation.sim.environment.world import MS
-from tests.simulation.sim.mutants.mutation import QUEUES, Patch, mutant_with
+from tests.simulation.sim.mutants.mutation import Patch, detected_by, mutant_with
+from tests.simulation.sim.scenarios import QUEUES
 
 INTERRUPTED_WAITS = QUEUES | {
     "disturbs": 0.8,
@@ -78,7 +79,10 @@ def holds_expire_one_millisecond_early(patch: Patch) -> None:
     )
 
 
-@mutant_with(**QUEUES)
+@detected_by(
+    "unit/state/locks/test_unclaimed_grants.py",
+    "test_commands_compare_and_keep_the_reported_expiry",
+)
 def unclaimed_grant_is_reported_as_expired(patch: Patch) -> None:
     """An unclaimed grant is reported as expired instead of released."""
     patch.setattr(Hold, "ends_ms", property(lambda self: self.deadline_ms))
@@ -113,7 +117,7 @@ def repeated_acquire_ignores_onclose(patch: Patch) -> None:
     patch.setattr(ties, "moved", lambda terms, client: terms)
 
 
-@mutant_with(**QUEUES)
+@mutant_with(**QUEUES | {"kinds": ("semaphore",), "keys": 2})
 def semaphore_accepts_conflicting_limit(patch: Patch) -> None:
     """I1: two clients use one semaphore with different limits."""
     original = grants.conflicting_options_error
@@ -268,7 +272,7 @@ def disconnected_waiter_with_request_loses_position(patch: Patch) -> None:
     patch.setattr(disconnects, "detach_waiter", part)
 
 
-@mutant_with(**INTERRUPTED_WAITS)
+@detected_by("unit/state/locks/test_waiting.py", "test_grace_period_starts_at_disconnect")
 def grace_period_restarts_at_grant(patch: Patch) -> None:
     """A disconnected waiter's grace period restarts at its grant, which keeps the lock from others."""
     original = handoffs.hand_over
@@ -283,7 +287,9 @@ def grace_period_restarts_at_grant(patch: Patch) -> None:
     patch.setattr(handoffs, "hand_over", hand_over)
 
 
-@mutant_with(**INTERRUPTED_WAITS)
+@detected_by(
+    "unit/state/locks/test_waiting.py", "test_node_gone_keeps_holds_of_current_incarnation"
+)
 def node_gone_ends_holds_of_new_incarnation(patch: Patch) -> None:
     """The death of a node's previous incarnation ends the holds of its current one."""
     original = disconnects.mark_gone_node
@@ -323,7 +329,9 @@ def multi_lock_waiter_blocks_only_first_queue(patch: Patch) -> None:
     patch.setattr(queues.WaitQueues, "front", front)
 
 
-@mutant_with(**MULTI_LOCK)
+@detected_by(
+    "unit/state/locks/test_waiting.py", "test_semaphore_is_excluded_from_deadlock_detection"
+)
 def semaphore_wait_is_rejected_as_deadlock(patch: Patch) -> None:
     """A wait that would end is rejected as a deadlock."""
     original = deadlocks.outgoing_edges

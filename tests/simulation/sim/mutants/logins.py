@@ -2,6 +2,7 @@
 
 from resplock.node.pending_user_changes import LoggedUsers
 from resplock.server.clients import acl_changes
+from resplock.server.clients.access_control.auth import Authenticator
 from resplock.server.clients.access_control.enforcement import Enforcement
 from resplock.server.clients.access_control.login_review import LoginReview
 from resplock.server.clients.access_control.startup_gate import StartupGate
@@ -9,50 +10,47 @@ from resplock.server.clients.access_control.users_file_state import UsersFileSta
 from resplock.server.clients.access_control.users_marker import UsersMarker
 from resplock.server.clients.parts.login import Login
 from tests.simulation.sim.environment.world import MS, S
-from tests.simulation.sim.mutants.mutation import ACL_USERS, Patch, edit_source, mutant_with
+from tests.simulation.sim.mutants.mutation import Patch, detected_by, edit_source, mutant_with
+from tests.simulation.sim.scenarios import ACL_USERS
 
 LOGINS = ACL_USERS | {
-    "has_logins": True,
     "members": 8,
     "faults": {"kill": 500 * MS, "partition": 700 * MS},
     "faulty": 8 * S,
 }
 """Knobs for a run in which nodes often restart, with or without a leader."""
 LOGINS_WITH_FILES = LOGINS | {"has_users_files": True}
-LOGINS_WITH_DATA_LOSS = LOGINS | {"faults": {"damage": 500 * MS, "partition": 700 * MS}}
 LOGINS_WITH_NEW_NODES = LOGINS | {
     "faults": {"wipe": 500 * MS},
     "committed_bytes_max": 1,
     "applied_per_turn": 1,
     "members": 16,
 }
-LOGINS_WITH_REBUILDS = LOGINS | {
-    "has_failures": True,
-    "faults": {},
-    "clients": 0,
-    "members": 4,
-    "snapshot_entries": 20,
-    "tick": 25 * MS,
-    "sync": 8 * MS,  # so that a user change often shares its entry with a failing command
-    "user_change_interval": 4 * MS,
-}
 FREQUENT_CHANGES = {"user_change_interval": 30 * MS}
 
 
-@mutant_with(**LOGINS)
+@detected_by(
+    "unit/server/clients/access_control/test_startup_gate.py",
+    "test_commands_wait_until_current_users_are_known",
+)
 def starting_node_accepts_logins_from_snapshot(patch: Patch) -> None:
     """I60: a restarted node does not wait for the current users."""
     patch.setattr(StartupGate, "delays", lambda self, command, argv: False)
 
 
-@mutant_with(**LOGINS)
+@detected_by(
+    "unit/node/test_pending_user_changes.py", "test_restarted_node_finds_users_that_it_had_applied"
+)
 def leaderless_node_ignores_users_in_log(patch: Patch) -> None:
     """I60: a node that restarts without a leader checks logins against its snapshot, as 0.6.0 could."""
     patch.setattr(LoggedUsers, "scan", lambda self, end: True)
     patch.setattr(UsersMarker, "index", 0)
 
 
-@mutant_with(**LOGINS_WITH_DATA_LOSS)
+@detected_by(
+    "unit/server/clients/access_control/test_enforcement.py",
+    "test_status_login_waits_until_users_include_refilled_log",
+)
 def node_trusts_log_that_lacks_user_change(patch: Patch) -> None:
     """I60: a node that has lost the end of its log accepts the passwords that were revoked there."""
     patch.setattr(UsersMarker, "index", 0)
@@ -64,7 +62,10 @@ def restarted_node_ignores_users_marker(patch: Patch) -> None:
     edit_source(patch, Enforcement.start, "or marker.has_users", "")
 
 
-@mutant_with(**LOGINS_WITH_REBUILDS)
+@detected_by(
+    "unit/server/clients/access_control/test_enforcement.py",
+    "test_rebuild_does_not_revive_revoked_password",
+)
 def rebuild_revives_revoked_password(patch: Patch) -> None:
     """I60: an entry changes a password and then fails, and the rebuilt state has the old password."""
     patch.setattr(StartupGate, "include_logged_changes", lambda self: None)
@@ -76,7 +77,10 @@ def starting_node_serves_before_its_file_is_committed(patch: Patch) -> None:
     patch.setattr(UsersFileState, "startup_wait", lambda self: None)
 
 
-@mutant_with(**LOGINS | {"members": 32, "election_timeout_ms": 40, "faults": {"kill": 1500 * MS}})
+@detected_by(
+    "unit/server/clients/access_control/test_startup_gate.py",
+    "test_without_leader_last_known_users_may_only_check_status",
+)
 def status_login_survives_catching_up(patch: Patch) -> None:
     """I61: a client logs in to a node without a leader, and keeps its access when the node catches up."""
     edit_source(patch, LoginReview.__init__, "= auth.has_provisional_logins", "= False")
@@ -88,22 +92,27 @@ def new_node_accepts_logins_while_it_replays_log(patch: Patch) -> None:
     patch.setattr(StartupGate, "on_users_applied", lambda self: None)
 
 
-@mutant_with(**LOGINS | {"faults": {"partition": 500 * MS}} | FREQUENT_CHANGES)
+@detected_by(
+    "unit/server/clients/access_control/test_users.py",
+    "test_deleting_and_recreating_user_closes_old_clients",
+)
 def login_survives_recreation_of_user(patch: Patch) -> None:
     """I61: a node that applies a user's deletion and creation together keeps the user's clients."""
     edit_source(patch, LoginReview.__init__, "auth.take_removed()", "set()")
 
 
-@mutant_with(**LOGINS)
+@detected_by(
+    "unit/server/clients/access_control/test_revocations.py",
+    "test_revocation_closes_waiting_connection",
+)
 def connection_survives_end_of_its_login(patch: Patch) -> None:
     """I61: a deleted user's connection keeps its permissions."""
     patch.setattr(acl_changes, "_end_login", lambda clients, connection: None)
 
 
-@mutant_with(
-    **LOGINS
-    | FREQUENT_CHANGES
-    | {"faults": {}, "delay": 10 * MS, "user_burst_interval": 30 * MS, "faulty": 6 * S}
+@detected_by(
+    "unit/server/clients/access_control/test_users.py",
+    "test_draining_connection_does_not_inherit_recreated_user",
 )
 def ended_login_inherits_recreated_user(patch: Patch) -> None:
     """I61: a deleted user's connection, which still awaits replies, gets a new user's permissions."""
@@ -111,7 +120,29 @@ def ended_login_inherits_recreated_user(patch: Patch) -> None:
     patch.setattr(Login, "has_ended", never, raising=False)
 
 
-@mutant_with(**ACL_USERS)
+@detected_by(
+    "unit/server/clients/access_control/test_users.py",
+    "test_commands_in_flight_are_rechecked_after_acl_change",
+)
 def outstanding_commands_keep_old_permissions(patch: Patch) -> None:
     """I15: a connection's queued commands are not checked against its user's new rules."""
     patch.setattr(acl_changes, "_allows_outstanding", lambda connection, previous: True)
+
+
+@detected_by(
+    "unit/server/clients/access_control/test_users.py",
+    "test_recreating_user_that_snapshot_lacks_closes_old_clients",
+)
+def login_survives_deletion_that_snapshot_skips(patch: Patch) -> None:
+    """I61: a snapshot lacks a user, the next entry recreates it, and the node keeps the user's clients."""
+    edit_source(patch, Authenticator.take_removed, "self._accesses.items()", "()")
+
+
+@detected_by(
+    "unit/server/clients/access_control/test_enforcement.py",
+    "test_status_login_waits_until_users_include_refilled_log",
+)
+def status_login_precedes_scan_of_refilled_log(patch: Patch) -> None:
+    """I60: a node gets a lost user change again, and accepts the revoked password until its next poll."""
+    is_scanned = "self._latest.index >= self._node.core.last_index"
+    edit_source(patch, StartupGate._has_outdated_users.fget, is_scanned, "self._latest.is_complete")

@@ -3,7 +3,8 @@
 from resplock.node.node import Node
 from resplock.raft.core import RaftCore
 from tests.simulation.sim.environment.world import MS
-from tests.simulation.sim.mutants.mutation import BUSY, Patch, edit_source, mutant_with
+from tests.simulation.sim.mutants.mutation import Patch, edit_source, mutant_with
+from tests.simulation.sim.scenarios import BUSY
 
 
 @mutant_with(**BUSY | {"faults": {}, "applied_per_turn": 1, "piece_pause": 1 * MS})

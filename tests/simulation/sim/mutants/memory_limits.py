@@ -16,13 +16,14 @@ from resplock.state.components.records import QueueEntry
 from resplock.state.table import LockTable
 from tests.simulation.sim.environment.world import MS, S
 from tests.simulation.sim.mutants.mutation import (
-    QUEUES,
     Patch,
+    detected_by,
     edit_source,
     force_legacy_rule,
     mutant_with,
     mutate_restored,
 )
+from tests.simulation.sim.scenarios import QUEUES
 
 MEMORY = QUEUES | {
     "clients": 6,
@@ -102,13 +103,18 @@ def large_growth_uses_release_reserve(patch: Patch) -> None:
     patch.setattr(limits, "RELEASE_GROWTH_BYTES_MAX", 1 << 30)
 
 
-@mutant_with(**_FLOOD)
+@detected_by(
+    "unit/state/memory/test_memory_limit.py", "test_script_share_of_reserve_depends_on_its_writes"
+)
 def lasting_growth_uses_whole_reserve(patch: Patch) -> None:
     """I41: small additions that never expire use up the part of the reserve that is left for unlocks."""
     patch.setattr(oom, "_added_digits", lambda *_: limits.RELEASE_GROWTH_BYTES_MAX)
 
 
-@mutant_with(**MEMORY | {"flood_members_max": 220})
+@detected_by(
+    "unit/state/memory/test_memory_limit.py",
+    "test_one_large_command_cannot_jump_from_below_the_limit_into_the_reserve",
+)
 def large_script_overshoots_memory_limit(patch: Patch) -> None:
     """I41: a script or transaction that starts below the limit uses up the reserve for releases."""
     patch.setattr(MemoryMeter, "has_overshot", lambda *_: False)
@@ -168,7 +174,9 @@ def finished_requests_count_as_data(patch: Patch) -> None:
     edit_source(patch, MemoryMeter._update_reply_budget, "limits.REPLY_BUDGET_PERCENT", "0")
 
 
-@mutant_with(**MEMORY)
+@detected_by(
+    "unit/state/memory/test_reply_budget.py", "test_budget_follows_limit_also_in_restored_snapshot"
+)
 def reply_budget_ignores_memory_limit(patch: Patch) -> None:
     """I56: a small node caches as much as a large one, and runs out of memory."""
     edit_source(patch, MemoryMeter._update_reply_budget, "self.threshold_bytes", "_UNLIMITED")
@@ -199,7 +207,10 @@ def token_keys_are_kept_at_memory_limit(patch: Patch) -> None:
     patch.setattr(token_keys.TokenKeys, "oldest_reclaimable", lambda *_: None)
 
 
-@mutant_with(**_FENCED | _ONE_NODE)
+@detected_by(
+    "unit/state/redis/scripts/test_fencing_tokens.py",
+    "test_token_increases_while_cluster_overtakes_copied_counter",
+)
 def imported_token_counter_repeats_token(patch: Patch) -> None:
     """I62: two holders get the same token when the cluster's tokens catch up with the counter."""
     force_legacy_rule(patch, "repeats_copied_token", is_set=True)
@@ -229,7 +240,9 @@ def lock_with_long_value_counts_as_data(patch: Patch) -> None:
     patch.setattr(large_writes, "is_blind", lambda _: True)
 
 
-@mutant_with(**_LARGE)
+@detected_by(
+    "unit/state/memory/test_large_writes.py", "test_largest_value_cannot_use_release_reserve"
+)
 def large_value_with_condition_counts_as_lock(patch: Patch) -> None:
     """I72: one SET NX can use up the memory that is reserved for locks and releases."""
     patch.setattr(ops, "has_large_value", lambda _: False)

@@ -1,16 +1,16 @@
 """Register and apply mutants. A mutant is a function that patches a bug into the code under test.
 
-Some mutants are detectable only with certain knobs, so the seed search filters or overrides the knobs.
+A mutant has either a `scenario`, which runs a seed and returns a `Report`, or the ID of a directed `test`.
+The violation must start with its `rule`.
 """
 
-import dataclasses
 import inspect
 import sys
 import textwrap
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from functools import partial
-from typing import Any, TypeAlias
+from typing import Any
 
 import pytest
 
@@ -19,113 +19,34 @@ from resplock.state import snapshots
 from resplock.state.legacy_rules import LegacyRules
 from resplock.state.table import LockTable
 from tests.framework.mutation import Registry
-from tests.simulation.sim.environment.world import MS, S, World
-from tests.simulation.sim.knobs import Knobs, draw
+from tests.simulation.sim.scenarios import simulate_with
 
-Patch: TypeAlias = pytest.MonkeyPatch
-Mutation: TypeAlias = Callable[[Patch], None]
+type Patch = pytest.MonkeyPatch
+type Mutation = Callable[[Patch], None]
 
-MUTANTS = Registry(needs=lambda knobs: True, knobs={})
-mutant = MUTANTS.add
+MUTANTS = Registry(scenario=None, rule="", test="")
 
-PAUSES = {"pause": 1500 * MS}
-BUSY = {
-    "servers": 3,
-    "clients": 12,
-    "operations_per_s": 40,
-    "keys": 4,
-    "election_timeout_ms": 500,
-    "faulty": 25 * S,
-    "healed": 10 * S,
-}
-QUEUES = {
-    "servers": 3,
-    "clients": 12,
-    "operations_per_s": 40,
-    "keys": 4,
-    "election_timeout_ms": 500,
-    "redirects": False,
-    "drift_permille": 0,
-    "ends_per_entry": 10_000,
-    "requests_per_owner": 128,
-    "vanishes": 0.05,
-    "waits": 0.7,
-    "enqueues": 0.1,
-    "wait_ms": (300, 2_000),
-    "disturbs": 0.3,
-    "requests": 0.4,
-    "on_close": 0.3,
-    "delays": 0.2,
-    "several": 0.1,
-    "kinds": ("exclusive", "shared", "semaphore", "reentrant"),
-    "priorities": (0, 0, 5),
-    "waiter_grace_ms": 800,
-    "node_gone_ms": 1_000,
-    "faults": {},
-    "faulty": 12 * S,
-    "healed": 10 * S,
-}
-"""Knobs for a run in which most acquires wait in a queue."""
-STRINGS = QUEUES | {
-    "strings": 0.7,
-    "waits": 0.4,
-    "kinds": ("exclusive", "exclusive", "exclusive", "shared"),
-    "delays": 0.0,
-}
-"""Knobs for a run in which most locks are acquired with string commands and scripts, and some have
-waiters."""
-WORKERS = QUEUES | {
-    "workers": 12,
-    "faults": {"kill": 1500 * MS, "partition": 2000 * MS},
-}
-"""Knobs that add producers and consumers of lists and sorted sets."""
-OVERRUNS = WORKERS | {"overruns": 0.4, "faulty": 6 * S}
-"""`WORKERS`, plus scripts that hit a limit after popping an item."""
-LIBRARIES = QUEUES | {
-    "clients": 6,
-    "operations_per_s": 10,
-    "libraries": 12,
-    "faults": {"kill": 1500 * MS, "partition": 2000 * MS},
-}
-"""Knobs that add clients that lock with hashes and sorted sets."""
-ACL_USERS = {
-    "servers": 3,
-    "clients": 2,
-    "operations_per_s": 4,
-    "election_timeout_ms": 200,
-    "snapshot_entries": 60,
-    "redirects": False,
-    "members": 16,
-    "faults": {"kill": 1000 * MS, "partition": 1000 * MS, "transfer": 500 * MS},
-    "faulty": 12 * S,
-    "healed": 10 * S,
-}
-"""Knobs for a run with ACL users whose permissions change constantly."""
-DENSE_PIPELINES = {
-    "members": 4,
-    "user_burst_interval": 20 * MS,
-    "has_user_stalls": False,
-    "faulty": 4 * S,
-}
-"""Knobs for a few ACL users, each of which always has commands in flight."""
-USERS_FILES = ACL_USERS | {"has_users_files": True, "members": 8, "faulty": 6 * S}
-"""`ACL_USERS`, plus users files that change."""
-
-
-def mutant_when(needs: Callable[[Knobs], bool]) -> Callable[[Mutation], Mutation]:
-    """Register a mutant that is detectable only with knobs that satisfy `needs`. The search skips others."""
-    return partial(mutant, needs=needs)
+STALE_PATCH_ERRORS = (
+    "has no attribute",
+    "is not defined",
+    "positional argument",
+    "keyword argument",
+)
+"""Parts of the errors that a mutant causes once it no longer fits the code. They are no detection."""
 
 
 def mutant_with(**knobs: Any) -> Callable[[Mutation], Mutation]:
-    """Register a mutant that needs specific knobs, which override the drawn ones."""
-    return partial(mutant, knobs=knobs)
+    """Register a mutant that most seeds detect, if these knobs override the drawn ones."""
+    return partial(MUTANTS.add, scenario=partial(simulate_with, knobs))
 
 
-def knobs_for(name: str, seed: int) -> Knobs:
-    """Return the knobs for a short run of this seed with the mutant `name`."""
-    world = {"faulty": 20 * S, "healed": 10 * S} | MUTANTS[name].knobs
-    return dataclasses.replace(draw(World(seed).rng("knobs")), **world)
+mutant = mutant_with()
+"""Register a mutant that most seeds detect, whatever knobs they draw."""
+
+
+def detected_by(file: str, test: str) -> Callable[[Mutation], Mutation]:
+    """Register a mutant that a directed test detects. The test must run in CI, and `file` is below tests/."""
+    return partial(MUTANTS.add, test=f"tests/{file}::{test}")
 
 
 def edit_source(patch: Patch, method: Callable[..., Any], old: str, new: str) -> None:

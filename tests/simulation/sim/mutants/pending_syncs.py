@@ -4,21 +4,16 @@ from resplock.node.turn import TurnDriver
 from resplock.raft import follower
 from resplock.raft.core import RaftCore
 from resplock.raft.log import RaftLog
+from resplock.raft.replica import Replica
 from tests.simulation.sim.environment.world import MS, S
-from tests.simulation.sim.mutants.mutation import BUSY, Patch, edit_source, mutant_with
+from tests.simulation.sim.mutants.mutation import Patch, detected_by, edit_source, mutant_with
+from tests.simulation.sim.scenarios import BUSY
 
 UNEVEN_DISKS = BUSY | {"overlaps": True, "tick": 10 * MS, "sync_jitter": 40 * MS, "faults": {}}
 """Knobs for a run in which one follower often has an entry on disk several ticks before the other."""
 
 ELECTIONS = UNEVEN_DISKS | {"faults": {"kill": 1 * S, "transfer": 300 * MS}}
 """Knobs for a run in which terms change during syncs."""
-
-CONFLICTS = UNEVEN_DISKS | {
-    "servers": 5,
-    "election_timeout_ms": 200,
-    "faults": {"partition": 400 * MS, "slow-disk": 400 * MS},
-}
-"""Knobs for a run in which a new leader replaces entries that a slow disk is still syncing."""
 
 
 @mutant_with(**UNEVEN_DISKS)
@@ -35,7 +30,7 @@ def sync_covers_later_term(patch: Patch) -> None:
     )
 
 
-@mutant_with(**CONFLICTS)
+@detected_by("unit/raft/test_ready.py", "test_entries_replaced_during_sync_are_not_marked_stable")
 def sync_covers_replacing_entries(patch: Patch) -> None:
     """Pitfall 2: a new leader's entries count as durable, because those that they replaced were syncing."""
     edit_source(patch, RaftLog.truncate, "min(self.syncing_index, first - 1)", "self.syncing_index")
@@ -74,3 +69,11 @@ def follower_applies_unsynced_entries(patch: Patch) -> None:
         lambda core: core.applied_index if core.is_suspended else core.commit_index
     )
     patch.setattr(RaftCore, "appliable_index", appliable)
+
+
+@detected_by(
+    "unit/raft/test_pending_sync.py", "test_queued_acknowledgment_is_dropped_when_its_term_ends"
+)
+def queued_acknowledgment_outlives_its_term(patch: Patch) -> None:
+    """Pitfall 2: a follower acknowledges entries that a later leader replaced before their sync."""
+    edit_source(patch, Replica.become_follower, "self.to_send_after_persist.clear()", "pass")

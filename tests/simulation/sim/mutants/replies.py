@@ -7,7 +7,8 @@ from resplock.node import Node
 from resplock.state import store
 from resplock.state.store import Store
 from tests.simulation.sim.environment.world import MS, S
-from tests.simulation.sim.mutants.mutation import BUSY, QUEUES, Patch, edit_source, mutant_with
+from tests.simulation.sim.mutants.mutation import Patch, edit_source, mutant_with
+from tests.simulation.sim.scenarios import BUSY, QUEUES
 from tests.unit.state.model import Model
 
 SMALL = QUEUES | {

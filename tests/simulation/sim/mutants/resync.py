@@ -15,7 +15,7 @@ from resplock.raft.entries import SnapshotMeta
 from resplock.raft.replica import NO_VOTE
 from resplock.state.table import LockTable
 from tests.simulation.sim.environment.world import MS, S
-from tests.simulation.sim.mutants.mutation import Patch, edit_source, mutant_with
+from tests.simulation.sim.mutants.mutation import Patch, detected_by, edit_source, mutant_with
 
 WORLD = {
     "servers": 3,
@@ -29,7 +29,10 @@ WORLD = {
 """Knobs for a run in which some replicas are corrupted."""
 
 
-@mutant_with(**WORLD)
+@detected_by(
+    "unit/node/recovery/test_consistency_check.py",
+    "test_all_nodes_are_reported_if_no_majority_agrees",
+)
 def consistency_check_trusts_leader_over_majority(patch: Patch) -> None:
     """The majority's state is replaced with a corrupt leader's."""
     real = ConsistencyChecker._evaluate
@@ -41,7 +44,7 @@ def consistency_check_trusts_leader_over_majority(patch: Patch) -> None:
     patch.setattr(ConsistencyChecker, "_evaluate", judge)
 
 
-@mutant_with(**WORLD | {"compare_every_ms": 300, "faults": {"corrupt": 1 * S, "partition": 1 * S}})
+@detected_by("unit/node/recovery/test_resync.py", "test_no_resync_without_agreeing_majority")
 def replica_is_resynced_without_majority(patch: Patch) -> None:
     """A replica is resynced although only two were compared, so that either could be the correct one."""
     real = ConsistencyChecker._evaluate
@@ -52,17 +55,15 @@ def replica_is_resynced_without_majority(patch: Patch) -> None:
     patch.setattr(ConsistencyChecker, "_evaluate", judge)
 
 
-@mutant_with(
-    **WORLD
-    | {"servers": 5, "snapshot_entries": 8, "behind_max": 0, "operations_per_s": 60}
-    | {"compare_every_ms": 100, "leader_hash_pause": 1 * S, "faults": {"kill": 3 * S}}
-)
+@detected_by("unit/node/recovery/test_resync.py", "test_late_verdict_does_not_verify_newer_copy")
 def late_verdict_verifies_newer_copy(patch: Patch) -> None:
     """I91: a node hashes its own state, installs the leader's snapshot, and is then found consistent."""
     edit_source(patch, StateHealth.mark_verified, "self.was_hashed", "True")
 
 
-@mutant_with(**WORLD | {"snapshot_entries": 8, "faults": {"corrupt": 1 * S, "kill": 1 * S}})
+@detected_by(
+    "unit/node/recovery/test_resync.py", "test_copy_of_diverged_state_does_not_form_majority"
+)
 def unverified_copy_counts_in_consistency_check(patch: Patch) -> None:
     """A corrupt leader and an unverified copy of its state outvote the correct replica."""
     real = ConsistencyChecker.on_digest
@@ -73,7 +74,7 @@ def unverified_copy_counts_in_consistency_check(patch: Patch) -> None:
     patch.setattr(ConsistencyChecker, "on_digest", take)
 
 
-@mutant_with(**WORLD | {"compare_every_ms": 300, "faults": {"corrupt": 1 * S, "membership": 2 * S}})
+@detected_by("unit/node/cluster/test_removal_guard.py", "test_consistent_voter_is_not_removed")
 def removal_ignores_divergence(patch: Patch) -> None:
     """I90: as in 0.7.0, a consistent voter is removed before a diverged one is repaired."""
     patch.setattr(RemovalGuard, "objection", lambda *_: "")
@@ -91,13 +92,19 @@ def resync_loses_vote(patch: Patch) -> None:
     patch.setattr(Node, "_resync", replace_table)
 
 
-@mutant_with(**WORLD)
+@detected_by(
+    "unit/node/recovery/test_resync.py", "test_diverged_leader_transfers_leadership_and_resyncs"
+)
 def diverged_leader_does_not_step_down(patch: Patch) -> None:
     """A diverged leader serves no clients, but does not step down."""
     patch.setattr(ResyncScheduler, "transfer_leadership", lambda self, now_ms: None)
 
 
-@mutant_with(**WORLD)
+@mutant_with(
+    **WORLD
+    | {"faults": {}, "clients": 12, "operations_per_s": 100, "faulty": 5 * S}
+    | {"compare_every_ms": 200, "leader_hash_pause": 20 * MS}
+)
 def replicas_hash_state_at_different_indexes(patch: Patch) -> None:
     """Each server hashes its state at a different index, so consistent replicas appear to have diverged."""
     real = StateHasher.work
@@ -111,17 +118,10 @@ def replicas_hash_state_at_different_indexes(patch: Patch) -> None:
     patch.setattr(StateHasher, "work", work)
 
 
-DEPOSED_LEADERS = WORLD | {
-    "clients": 1,
-    "operations_per_s": 2,
-    "compare_every_ms": 400,
-    "election_timeout_ms": 200,
-    "faults": {"pause": 2 * S, "partition": 2 * S},
-}
-"""Knobs for a run in which a former leader's messages arrive during its successor's check."""
-
-
-@mutant_with(**DEPOSED_LEADERS)
+@detected_by(
+    "unit/node/recovery/test_consistency_check.py",
+    "test_stale_digest_request_does_not_displace_current_one",
+)
 def stale_hash_request_replaces_current_one(patch: Patch) -> None:
     """A former leader's delayed hash request replaces its successor's, which then gets no replies."""
     real = StateHasher.on_request
@@ -134,7 +134,10 @@ def stale_hash_request_replaces_current_one(patch: Patch) -> None:
     patch.setattr(StateHasher, "on_request", ask)
 
 
-@mutant_with(**WORLD | {"compare_every_ms": 300, "faults": {"flap": 200 * MS}, "faulty": 3 * S})
+@detected_by(
+    "unit/node/recovery/test_consistency_check.py",
+    "test_digest_is_sent_again_after_reconnect_that_only_its_sender_notices",
+)
 def lost_digest_is_not_resent(patch: Patch) -> None:
     """I10: a reconnect that the leader does not notice loses a digest, and stalls its check."""
     edit_source(patch, Recovery.receive, "partial(self._send_digest, peer)", "link.send")

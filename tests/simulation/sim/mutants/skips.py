@@ -12,8 +12,14 @@ from resplock.node.recovery.state_health import StateHealth
 from resplock.node.recovery.taint import SnapshotTaint
 from resplock.raft import replica
 from resplock.raft.skips import SkipTracker
-from tests.simulation.sim.environment.world import MS, S
-from tests.simulation.sim.mutants.mutation import Patch, edit_source, mutant_with, mutate_restored
+from tests.simulation.sim.environment.world import S
+from tests.simulation.sim.mutants.mutation import (
+    Patch,
+    detected_by,
+    edit_source,
+    mutant_with,
+    mutate_restored,
+)
 
 WORLD = {
     "servers": 3,
@@ -38,7 +44,6 @@ SNAPSHOTS = WORLD | {
     "healed": 10 * S,
 }
 """`WORLD`, plus snapshots between a command and its SKIP entry, and restarts from them."""
-SLOW_SNAPSHOTS = {"snapshot_chunk_bytes": 64, "snapshot_window_bytes": 64, "delay": 30 * MS}
 
 
 @mutant_with(**WORLD)
@@ -60,7 +65,9 @@ def partial_effect_of_failed_command_is_kept(patch: Patch) -> None:
     patch.setattr(StateHealth, "on_apply_error", failed)
 
 
-@mutant_with(**WORLD)
+@detected_by(
+    "unit/node/recovery/test_poison_entries.py", "test_skipped_command_stays_skipped_after_restart"
+)
 def restart_forgets_skipped_command(patch: Patch) -> None:
     """A server that restarts after the bug is fixed applies the skipped command."""
     real = replica.read_membership
@@ -71,7 +78,10 @@ def restart_forgets_skipped_command(patch: Patch) -> None:
     patch.setattr(replica, "read_membership", read_membership)
 
 
-@mutant_with(**WORLD)
+@detected_by(
+    "unit/node/recovery/test_poison_entries.py",
+    "test_failure_report_from_before_skip_does_not_justify_next_skip",
+)
 def failure_reports_outlive_skip(patch: Patch) -> None:
     """Failure reports stay valid after a skip, although their servers may now be able to apply the entry."""
     real = PoisonEntrySkipper.on_failure_report
@@ -84,7 +94,10 @@ def failure_reports_outlive_skip(patch: Patch) -> None:
     patch.setattr(PoisonEntrySkipper, "on_failure_report", report)
 
 
-@mutant_with(**WORLD)
+@detected_by(
+    "unit/node/recovery/test_poison_entries.py",
+    "test_node_that_can_apply_command_leads_and_resyncs_others",
+)
 def stuck_leader_does_not_step_down(patch: Patch) -> None:
     """A stuck leader does not transfer leadership to a server that can apply the command."""
     patch.setattr(ResyncScheduler, "transfer_leadership", lambda self, now_ms: None)
@@ -96,7 +109,7 @@ def stuck_leader_withholds_entries(patch: Patch) -> None:
     patch.setattr(ResyncScheduler, "can_resync", lambda self, index: True)
 
 
-@mutant_with(**SNAPSHOTS)
+@detected_by("unit/node/recovery/test_taint.py", "test_receiver_of_a_tainted_snapshot_resyncs")
 def skipped_command_survives_in_snapshot(patch: Patch) -> None:
     """A node assumes that its snapshot contains no skipped command."""
     real = Applier._taint_before
@@ -121,7 +134,10 @@ def snapshot_loses_record_of_skips(patch: Patch) -> None:
     mutate_restored(patch, lambda table: table.skipped.clear())
 
 
-@mutant_with(**WORLD | {"faults": {}, "faulty": 1 * S, "poison_gap": 5 * MS} | SLOW_SNAPSHOTS)
+@detected_by(
+    "unit/node/recovery/test_poison_entries.py",
+    "test_skip_is_rejected_while_connected_peer_has_applied_command",
+)
 def operator_can_skip_command_that_peer_has_applied(patch: Patch) -> None:
     """I21: RAFT.SKIP discards an acknowledged write, while the snapshot with it is on its way."""
     edit_source(patch, PoisonEntrySkipper._unnecessary_reason, "if ahead:", "if False:")

@@ -2,8 +2,8 @@
 
 from resplock.node.log_retention import LogRetention
 from resplock.raft import elections, replication
-from tests.simulation.sim.environment.world import MS, S
-from tests.simulation.sim.mutants.mutation import Patch, edit_source, mutant_with
+from tests.simulation.sim.environment.world import S
+from tests.simulation.sim.mutants.mutation import Patch, detected_by, edit_source, mutant_with
 
 SLOW_LINK = {
     "servers": 3,
@@ -11,7 +11,6 @@ SLOW_LINK = {
     "operations_per_s": 40,
     "election_timeout_ms": 500,
     "lease": False,
-    "breaks_ties": True,
     "append_bytes_max": 4 << 20,
     "inflight_messages_max": 16,
     "snapshot_entries": 10,
@@ -42,7 +41,9 @@ def crossing_pre_votes_both_succeed(patch: Patch) -> None:
     patch.setattr(elections, "should_yield_to", lambda replica, request: False)
 
 
-@mutant_with(delay=25 * MS, loss=0.2)
+@detected_by(
+    "unit/raft/test_replication.py", "test_heartbeat_replies_repeat_probe_without_its_entries"
+)
 def heartbeat_reply_resends_probe_entries(patch: Patch) -> None:
     """I98: each heartbeat reply adds a copy of a probe that is still in transit."""
     resend = "progress.probe_sent = False\n            if progress.is_verifying_match:"

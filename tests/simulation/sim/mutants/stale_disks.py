@@ -4,7 +4,7 @@ from resplock.raft import proposals, stale_disk
 from resplock.raft.core import RaftCore
 from resplock.raft.replica import Replica
 from tests.simulation.sim.environment.world import MS, S
-from tests.simulation.sim.mutants.mutation import Patch, mutant_with
+from tests.simulation.sim.mutants.mutation import Patch, detected_by, mutant_with
 
 IMAGES = {
     "servers": 3,
@@ -33,7 +33,10 @@ def stale_disk_image_is_not_detected(patch: Patch) -> None:
     patch.setattr(stale_disk, "mark_stale", lambda replica: None)
 
 
-@mutant_with(**IMAGES)
+@detected_by(
+    "unit/raft/test_pending_sync.py",
+    "test_stale_follower_is_durably_caught_up_although_later_commits_outrun_its_disk",
+)
 def restart_clears_stale_mark(patch: Patch) -> None:
     """Pitfall 26: a stale server that restarts before it has caught up may vote."""
     patch.setattr(RaftCore, "mark_stale", lambda core: None)

@@ -43,15 +43,15 @@ from resplock.state.redis.keys import (
 from resplock.state.store import Store
 from resplock.state.table import LockTable
 from resplock.types import LockName
-from tests.simulation.sim.environment.world import MS, S
+from tests.simulation.sim.environment.world import MS
 from tests.simulation.sim.mutants.mutation import (
-    QUEUES,
-    STRINGS,
     Patch,
+    detected_by,
     edit_source,
     mutant_with,
     mutate_restored,
 )
+from tests.simulation.sim.scenarios import QUEUES, STRINGS
 
 KILLS = {"kill": 1500 * MS}
 
@@ -153,13 +153,16 @@ def overwrite_emits_no_event(patch: Patch) -> None:
     patch.setattr(key_values, "revoke_all", _take_away)
 
 
-@mutant_with(**STRINGS | {"strings": 0.5, "waits": 0.1, "enqueues": 0.8, "keys": 2})
+@detected_by(
+    "unit/state/redis/data_types/test_strings.py",
+    "test_set_to_owner_of_first_waiter_does_not_grant_to_next",
+)
 def waiter_stays_queued_after_its_own_set(patch: Patch) -> None:
     """A waiter that takes the lock with SET stays queued, and is granted the lock again."""
     patch.setattr(key_values, "unqueue", lambda store, place, reason, index: None)
 
 
-@mutant_with(**STRINGS)
+@detected_by("unit/state/redis/data_types/test_strings.py", "test_msetnx_sets_all_or_none")
 def msetnx_sets_only_free_keys(patch: Patch) -> None:
     """MSETNX sets only the free keys, but reports success."""
 
@@ -177,7 +180,10 @@ def msetnx_sets_only_free_keys(patch: Patch) -> None:
     patch.setitem(key_commands.HANDLERS, MSet, _set_all)
 
 
-@mutant_with(**STRINGS | {"renames": 0.8})
+@detected_by(
+    "unit/state/redis/data_types/test_strings.py",
+    "test_rename_or_copy_is_new_grant_with_same_expiry",
+)
 def rename_keeps_fencing_token(patch: Patch) -> None:
     """I2: a renamed lock keeps its fencing token, which may be lower than the destination's earlier ones."""
     real = key_copies.copy_key
@@ -193,7 +199,10 @@ def rename_keeps_fencing_token(patch: Patch) -> None:
     patch.setattr(key_copies, "copy_key", hand_on)
 
 
-@mutant_with(**STRINGS | {"renames": 0.8})
+@detected_by(
+    "unit/state/redis/data_types/test_strings.py",
+    "test_rename_serves_waiter_of_source_but_not_of_destination",
+)
 def rename_keeps_source_key(patch: Patch) -> None:
     """RENAME acts like COPY, so the waiters for the old name stay blocked."""
 
@@ -274,7 +283,7 @@ def script_runs_on_only_one_replica(patch: Patch) -> None:
     patch.setattr(scripts, "eval_script", evaluate)
 
 
-@mutant_with(**STRINGS)
+@detected_by("unit/state/redis/scripts/test_script_clock.py", "test_replicas_get_same_time")
 def script_time_uses_local_clock(patch: Patch) -> None:
     """I12: TIME does not come from the log entry."""
     number_of = _replica_numbering()
@@ -282,7 +291,7 @@ def script_time_uses_local_clock(patch: Patch) -> None:
 
     def call(self: scripts.ScriptContext, words: list[bytes]) -> Reply:
         told = real(self, words)
-        if words[0] != b"time":
+        if words[0].lower() != b"time":
             return told
         assert isinstance(told, list)
         return [b"%d" % (int(told[0]) + number_of(self.ledger)), told[1]]  # type: ignore[arg-type]
@@ -290,7 +299,9 @@ def script_time_uses_local_clock(patch: Patch) -> None:
     patch.setattr(scripts.ScriptContext, "call", call)
 
 
-@mutant_with(**STRINGS | {"faults": {"clock-jump": 1500 * MS}})
+@detected_by(
+    "unit/state/redis/scripts/test_script_clock.py", "test_time_ignores_forward_clock_jump"
+)
 def script_time_jumps_with_wall_clock(patch: Patch) -> None:
     """I8: deadlines that a script compares with TIME pass early."""
     patch.setattr(ScriptClock, "offset_at", lambda self, clock_ms, unix_offset_ms: unix_offset_ms)
@@ -317,7 +328,10 @@ def script_flush_affects_only_one_replica(patch: Patch) -> None:
 # --- tries that are rejected without a log entry -------------------------------------------------
 
 
-@mutant_with(**STRINGS)
+@detected_by(
+    "unit/node/requests/test_contended_fast_path.py",
+    "test_no_fast_rejection_behind_own_forwarded_release",
+)
 def follower_rejects_try_from_stale_state(patch: Patch) -> None:
     """H1: a rejection is stale, because no leader confirmed that the lock is still held."""
     real = Node.submit
@@ -359,7 +373,7 @@ def exec_ignores_watched_keys(patch: Patch) -> None:
     patch.setattr(transactions, "is_unchanged", lambda store, name, number, index: True)
 
 
-@mutant_with(**STRINGS)
+@detected_by("unit/state/redis/scripts/test_transactions.py", "test_enqueue_does_not_trigger_watch")
 def new_waiter_aborts_watching_exec(patch: Patch) -> None:
     """EXEC aborts because a watched lock's record was replaced, although its holds are unchanged."""
     real = Store.put
@@ -371,7 +385,7 @@ def new_waiter_aborts_watching_exec(patch: Patch) -> None:
     patch.setattr(Store, "put", put)
 
 
-@mutant_with(**STRINGS | {"strings": 0.9})
+@detected_by("unit/state/redis/scripts/test_transactions.py", "test_expiry_triggers_watch")
 def watch_misses_expiry(patch: Patch) -> None:
     """An expiry does not count as a change of a watched key."""
     real = releases.expire_due
@@ -395,7 +409,9 @@ def snapshot_loses_watched_keys(patch: Patch) -> None:
     mutate_restored(patch, change)
 
 
-@mutant_with(**STRINGS | {"snapshot_entries": 20, "faults": KILLS})
+@detected_by(
+    "unit/state/redis/scripts/test_transactions.py", "test_watches_survive_snapshot_restore"
+)
 def snapshot_loses_size_of_watched_keys(patch: Patch) -> None:
     """A replica that was restored from a snapshot would evict watched keys later than the others."""
     mutate_restored(patch, lambda table: setattr(table, "watched_bytes", 0))
@@ -412,23 +428,28 @@ def del_event_is_emitted_while_lock_is_shared(patch: Patch) -> None:
     patch.setattr(Store, "_emit_del_event", _tell_deletion)
 
 
-@mutant_with(
-    **STRINGS
-    | {"ends_per_entry": 1, "faults": {"pause": 1 * S}, "servers": 1}
-    | {"keys": 8, "clients": 32, "wait_ms": (3_000, 8_000), "disturbs": 0.0}
+@detected_by(
+    "unit/state/locks/test_expiry_backlog.py",
+    "test_script_does_not_overwrite_grant_that_its_other_key_triggers",
 )
 def script_starts_before_overdue_expiries_of_its_keys(patch: Patch) -> None:
     """A script finds a key free, although an overdue expiry should have granted the key to a waiter."""
     patch.setattr(releases, "expire_overdue_together", lambda store, names, index: ())
 
 
-@mutant_with(**STRINGS)
+@detected_by(
+    "unit/state/locks/test_deferred_handoffs.py",
+    "test_lock_command_in_transaction_grants_nothing_that_set_overwrites",
+)
 def waiter_is_granted_lock_during_transaction(patch: Patch) -> None:
     """I50: a transaction that frees a key can overwrite the waiter's grant."""
     patch.setattr(table, "_COMPOUND_OPERATIONS", frozenset())
 
 
-@mutant_with(**STRINGS | {"has_lock_steps": True})
+@detected_by(
+    "unit/state/locks/test_deferred_handoffs.py",
+    "test_lock_command_in_transaction_grants_nothing_that_set_overwrites",
+)
 def lock_command_in_transaction_performs_handoffs(patch: Patch) -> None:
     """I50: a transaction with a LOCK command can overwrite the waiter's grant."""
     edit_source(

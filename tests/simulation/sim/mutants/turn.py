@@ -6,8 +6,9 @@ Each is an edit to the source of `TurnDriver`, so it stays one bug away from the
 from resplock.node.recovery.state_health import StateHealth
 from resplock.node.turn import TurnDriver
 from tests.simulation.sim.environment.world import MS, S
-from tests.simulation.sim.mutants.mutation import ACL_USERS, BUSY, Patch, edit_source, mutant_with
+from tests.simulation.sim.mutants.mutation import Patch, edit_source, mutant_with
 from tests.simulation.sim.mutants.skips import WORLD
+from tests.simulation.sim.scenarios import ACL_USERS, BUSY
 
 ELECTIONS = BUSY | {"faults": {"kill": 1 * S}}
 LAGGING = BUSY | {"snapshot_entries": 20, "tail_bytes_max": 1, "faults": {"partition": 1 * S}}

@@ -20,18 +20,10 @@ from resplock.state.store import Store
 from resplock.state.table import LockTable
 from resplock.types import LockName
 from tests.simulation.sim.environment.world import MS
-from tests.simulation.sim.mutants.mutation import QUEUES, Patch, mutant_with, mutate_restored
+from tests.simulation.sim.mutants.mutation import Patch, detected_by, mutant_with, mutate_restored
+from tests.simulation.sim.scenarios import QUEUES
 
 KILLS = {"kill": 1500 * MS}
-CHANGES = {"transfer": 800 * MS, "partition": 2000 * MS}
-QUIET = QUEUES | {
-    "operations_per_s": 12,
-    "keys": 8,
-    "waits": 0.4,
-    "on_close": 0.8,
-    "faulty": 15_000 * MS,
-}
-"""Knobs for a run in which a leaked hold is unlikely to be broken by a client."""
 
 # --- snapshots -----------------------------------------------------------------------------------
 
@@ -96,7 +88,7 @@ def readers_overtake_waiting_writer(patch: Patch) -> None:
     patch.setattr(acquire, "is_free_for", is_free_for)
 
 
-@mutant_with(**QUEUES)
+@detected_by("unit/state/test_incremental_apply.py", "test_piece_serves_few_waiters")
 def canceled_waiter_promotes_no_successor(patch: Patch) -> None:
     """I4: the next waiter is not promoted when the first one leaves the queue."""
     patch.setattr(
@@ -110,7 +102,7 @@ def canceled_waiter_promotes_no_successor(patch: Patch) -> None:
     patch.setattr(disconnects, "unqueue_and_promote", handoffs.unqueue_and_promote)
 
 
-@mutant_with(**QUEUES)
+@mutant_with(**QUEUES | {"kinds": ("shared",), "keys": 2})
 def release_promotes_only_one_reader(patch: Patch) -> None:
     """I4: only the first of several readers at the head of the queue is granted the lock."""
     real = handoffs.promote
@@ -212,7 +204,7 @@ def reentrant_hold_ends_at_first_release(patch: Patch) -> None:
     patch.setattr(releases, "release", release)
 
 
-@mutant_with(**QUEUES | {"waits": 0.9})
+@detected_by("unit/state/locks/test_waiting.py", "test_single_permit_semaphore_can_deadlock")
 def deadlock_is_not_detected(patch: Patch) -> None:
     """Deadlock detection is disabled."""
     patch.setattr(acquire.deadlocks, "find_cycle", lambda store, waiter: None)
@@ -303,7 +295,9 @@ def waits_time_out_by_local_clock(patch: Patch) -> None:
 # --- reconnects and disconnects ------------------------------------------------------------------
 
 
-@mutant_with(**QUEUES | {"disturbs": 0.7, "requests": 0.9, "faults": KILLS})
+@detected_by(
+    "unit/state/locks/test_waiting.py", "test_retry_after_deferred_timeout_returns_same_timeout"
+)
 def wait_result_is_not_cached(patch: Patch) -> None:
     """I9: a retry with the same REQUEST after a failover is executed again."""
     patch.setattr(handoffs, "cache_reply", lambda store, waiter, outcome, index: None)
@@ -328,13 +322,15 @@ def onclose_hold_outlives_connection(patch: Patch) -> None:
     patch.setattr(releases, "release_on_close", lambda store, name, owner, index: None)
 
 
-@mutant_with(**QUEUES | {"disturbs": 0.9, "requests": 0.0, "delay": 5 * MS, "sync": 10 * MS})
+@detected_by("unit/node/blocking/test_waiters.py", "test_grant_to_disconnected_client_is_revoked")
 def grant_to_disconnected_client_is_kept(patch: Patch) -> None:
     """H9: a grant to a client that has disconnected is never released."""
     patch.setattr(Disconnects, "add_undelivered", lambda self, operation: None)
 
 
-@mutant_with(**QUEUES | {"disturbs": 0.9, "requests": 0.9, "delay": 5 * MS})
+@detected_by(
+    "unit/state/locks/test_unclaimed_grants.py", "test_unclaimed_grant_ends_exactly_when_reported"
+)
 def unclaimed_grant_is_never_released(patch: Patch) -> None:
     """H9: a grant to a disconnected client's REQUEST is never released, even if it stays unclaimed."""
     real = handoffs.grant
@@ -345,7 +341,9 @@ def unclaimed_grant_is_never_released(patch: Patch) -> None:
     patch.setattr(handoffs, "grant", grant)
 
 
-@mutant_with(**QUIET | {"vanishes": 0.4, "node_gone_ms": 8_000, "faults": CHANGES})
+@detected_by(
+    "unit/node/blocking/test_waiting.py", "test_disconnect_is_logged_once_leader_is_elected"
+)
 def disconnect_is_lost_on_leader_change(patch: Patch) -> None:
     """H9: a disconnect is proposed only once, and is lost with the leader."""
 
@@ -355,16 +353,13 @@ def disconnect_is_lost_on_leader_change(patch: Patch) -> None:
     patch.setattr(Disconnects, "deliver", deliver)
 
 
-@mutant_with(**QUIET | {"faults": KILLS})
+@detected_by("unit/node/blocking/test_waiting.py", "test_disconnected_node_loses_its_onclose_holds")
 def dead_node_keeps_holds_of_its_clients(patch: Patch) -> None:
     """H9: a node's death is never recorded in the log."""
     patch.setattr(FailureDetector, "find_failed", lambda self, attached, linked, now_ms: [])
 
 
-@mutant_with(
-    **QUIET
-    | {"waits": 0.9, "wait_ms": (300,), "disturbs": 0.9, "node_gone_ms": 8_000, "faults": CHANGES}
-)
+@detected_by("unit/node/blocking/test_waiting.py", "test_grant_racing_with_disconnect_is_revoked")
 def disconnect_overtakes_last_command(patch: Patch) -> None:
     """A client's last command is applied after its Disconnect, so its hold leaks."""
     real = Leader.propose

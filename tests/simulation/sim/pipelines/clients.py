@@ -122,7 +122,7 @@ class PipelineClient(asyncio.Protocol):
             str(reply).split()[0] if is_error else reply,
             self._world.now,
         )
-        self._simulation.safety.coverage[call.result if is_error else call.kind] += 1
+        self._simulation.coverage[call.result if is_error else call.kind] += 1
         if call.result == "NOPERM" and not self._simulation.may_end_login(self):
             raise Violation(f"{self.name} has all permissions, but gets {reply}")
 

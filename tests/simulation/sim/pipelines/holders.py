@@ -42,7 +42,7 @@ class Holder(asyncio.Protocol):
 
     def connection_lost(self, error: Exception | None) -> None:
         if self._token and not self._has_left:
-            self._simulation.safety.coverage["closed holders"] += 1
+            self._simulation.coverage["closed holders"] += 1
             if self._simulation.is_calm:
                 raise Violation(f"H14: {self.name} is disconnected in a healthy cluster")
         self._world.after(20 * MS, self._simulation.start_client)

@@ -105,7 +105,7 @@ class _Transport:
     def link_down(self, peer_id: NodeId) -> None:
         process, reason = self.process, self.peers.status(peer_id).last_error
         process.world.note(process.id, f"loses its link to {peer_id}: {reason}")
-        process.simulation.safety.coverage[reason] += 1
+        process.simulation.coverage[reason] += 1
         process.sessions.pop(peer_id).is_closed = True
         process.resends.allow_resend(peer_id)
         process.node.link_down(peer_id)

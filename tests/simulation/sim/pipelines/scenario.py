@@ -1,8 +1,5 @@
 """Run the simulator with the server's own links, under faults of single peer connections."""
 
-import argparse
-import secrets
-import sys
 from collections import Counter, defaultdict
 from collections.abc import Callable
 from dataclasses import replace
@@ -14,19 +11,18 @@ from resplock import limits
 from resplock.operations import AclSetUser, User, UserQuotas
 from resplock.server.clients import connection as connection_module
 from resplock.server.clients.access_control.access import default_user
-from tests.simulation.sim import knobs as knobs_module
 from tests.simulation.sim.checkers.linearizable import NEVER
 from tests.simulation.sim.checkers.replicas import PublishingReplicaChecker
 from tests.simulation.sim.environment.world import MS, S, World
 from tests.simulation.sim.knobs import Knobs
-from tests.simulation.sim.mutants.mutation import ACL_USERS, STRINGS, WORKERS
 from tests.simulation.sim.pipelines.clients import PipelineClient
 from tests.simulation.sim.pipelines.holders import Holder
-from tests.simulation.sim.pipelines.mutants import MUTANTS
 from tests.simulation.sim.pipelines.simulations import RECOVERY_MAX, LinkSimulation, RespSimulation
 from tests.simulation.sim.pipelines.steady_scenario import SteadySimulation
 from tests.simulation.sim.pipelines.watchers import Watcher
-from tests.simulation.sim.simulation import Report
+from tests.simulation.sim.report import Report
+from tests.simulation.sim.scenarios import ACL_USERS, STRINGS, WORKERS
+from tests.simulation.sim.swarm import draw_basics
 
 _FAULTS = ("kill", "power", "pause", "partition", "one-way", "sever", "transfer", "election")
 _FAULTY = 4 * S
@@ -183,13 +179,19 @@ def scenario_of(seed: int) -> type[LinkSimulation]:
     return special.get(seed % 8, PipelineSimulation)
 
 
-def simulate(
-    seed: int, mutant: str | None = None, log: Callable[[str], None] | None = None
+def simulate(seed: int, log: Callable[[str], None] | None = None) -> Report:
+    """Run one seed, in the scenario that it selects."""
+    return simulate_in(scenario_of(seed), seed, log)
+
+
+def simulate_in(
+    scenario: type[LinkSimulation],
+    seed: int,
+    log: Callable[[str], None] | None = None,
+    until_us: int = NEVER,
 ) -> Report:
-    """Run one seed."""
-    world = World(seed)
-    drawn, rng = knobs_module.draw(world.rng("knobs")), world.rng("pipelines")
-    scenario = scenario_of(seed)
+    """Run one seed in this scenario."""
+    drawn, rng = draw_basics(seed), World(seed).rng("pipelines")
     has_main_workloads = scenario is LinkSimulation
     workloads = rng.choice((ACL_USERS, STRINGS, WORKERS)) if has_main_workloads else {"clients": 0}
     knobs = replace(
@@ -205,40 +207,6 @@ def simulate(
     )
     if scenario in (HolderSimulation, WatcherSimulation):
         knobs = replace(knobs, servers=rng.choice((3, 3, 5)), faults={}, faulty=_CALM + 8 * S)
-    elif scenario is SteadySimulation:
+    elif issubclass(scenario, SteadySimulation):
         knobs = SteadySimulation.adapt(replace(knobs, servers=rng.choice((3, 3, 5))))
-    with pytest.MonkeyPatch.context() as patch:
-        if mutant is not None:
-            MUTANTS[mutant].patch(patch)
-        return scenario(seed, log, knobs).run()
-
-
-def main() -> None:
-    """Run the command line. Exit with status 1 if a run failed."""
-    parser = argparse.ArgumentParser(
-        prog="python -m tests.simulation.sim.pipelines", description=__doc__
-    )
-    parser.add_argument("seed", nargs="?", type=int, help="replay this seed and print its trace")
-    parser.add_argument("--seeds", type=int, default=100, help="the number of seeds (default: 100)")
-    parser.add_argument("--start", type=int, help="the first seed (default: a random one)")
-    parser.add_argument("--mutant", choices=MUTANTS, metavar="NAME", help="run with this mutant")
-    options = parser.parse_args()
-    if options.seed is not None:
-        sys.exit(bool(simulate(options.seed, options.mutant, _say).violation))
-    start = secrets.randbelow(10**12) if options.start is None else options.start
-    _say(f"to repeat this campaign: --start {start} --seeds {options.seeds}")
-    failed, coverage = 0, Counter[str]()
-    for seed in range(start, start + options.seeds):
-        report = simulate(seed, options.mutant)
-        coverage += report.coverage
-        if report.violation:
-            failed += 1
-            _say(f"seed {seed}: {report.violation}")
-    _say(", ".join(f"{count} {event}" for event, count in sorted(coverage.items())))
-    _say(f"{failed} of {options.seeds} seeds failed")
-    sys.exit(failed > 0)
-
-
-def _say(line: str) -> None:
-    sys.stdout.write(f"{line}\n")
-    sys.stdout.flush()
+    return scenario(seed, log, knobs).run(until_us)

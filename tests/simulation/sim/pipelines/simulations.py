@@ -15,7 +15,8 @@ from tests.simulation.sim.environment.world import MS, S, Violation, exponential
 from tests.simulation.sim.knobs import Knobs
 from tests.simulation.sim.pipelines.links import TcpNetwork
 from tests.simulation.sim.pipelines.tcp import Endpoint
-from tests.simulation.sim.simulation import Report, Simulation
+from tests.simulation.sim.report import Report
+from tests.simulation.sim.simulation import Simulation
 
 RECOVERY_MAX = 5 * S
 """With the faults before it, this is less than `limits.FORWARD_TIMEOUT_MS`, which would hide a stall."""

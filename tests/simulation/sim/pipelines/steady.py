@@ -163,5 +163,5 @@ class Flooder(SteadyClient):
         self.transport.write(command("INCR", "flood") * 1024)
 
     def on_reply(self, reply: Any) -> None:
-        self._simulation.safety.coverage["flooded writes"] += 1
+        self._simulation.coverage["flooded writes"] += 1
         self.send("INCR flood")

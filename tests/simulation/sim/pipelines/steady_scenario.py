@@ -1,6 +1,5 @@
 """Healthy holders on every node, and one event at the bounds within which they keep their locks (H16)."""
 
-from collections.abc import Callable
 from dataclasses import replace
 
 from resplock import limits
@@ -34,6 +33,23 @@ _LEADER_ABANDONED = 1800 * MS
 class SteadySimulation(RespSimulation):
     """Each node has a holder that renews its lock, and an idle holder of a connection-scoped lock."""
 
+    events: tuple[str, ...] = (
+        "overload",
+        "backlog",
+        "mass expiry",
+        "slow disks",
+        "slow disks with many locks",
+        "outage",
+        "outage",
+        "transfer",
+    )
+    """The events that a seed chooses from, each named after its method."""
+
+    @classmethod
+    def under(cls, event: str) -> type[SteadySimulation]:
+        """Return the scenario in which every seed has this event."""
+        return type(cls.__name__, (cls,), {"events": (event,)})
+
     @staticmethod
     def adapt(knobs: Knobs) -> Knobs:
         """Return knobs with default timeouts, on which a mass expiry takes seconds."""
@@ -59,27 +75,16 @@ class SteadySimulation(RespSimulation):
             self._holders += [self.connect(kind, process) for kind in (RenewingHolder, IdleHolder)]
 
     def _disturb_links(self) -> None:
-        events: list[Callable[[Process, list[Process]], None]] = [
-            self._overload,
-            self._backlog,
-            self._mass_expiry,
-            self._slow_disks,
-            self._slow_disks_with_many_locks,
-            self._outage,
-            self._outage,
-            self._transfer,
-        ]
-        self.world.after(_EVENT_AT + self.rng.randrange(S), self._run, self.rng.choice(events))
+        self.world.after(_EVENT_AT + self.rng.randrange(S), self._run, self.rng.choice(self.events))
 
-    def _run(self, event: Callable[[Process, list[Process]], None]) -> None:
-        name = event.__name__.strip("_").replace("_", " ")
+    def _run(self, name: str) -> None:
         self.world.note("sim", f"event: {name}")
-        self.safety.coverage[f"holders under {name}"] += 1
+        self.coverage[f"holders under {name}"] += 1
         if idle := [each.name for each in self._holders if not each.token]:
             raise Violation(f"H16: {idle} get no lock in a healthy cluster")
         leader, *followers = sorted(self.processes(), key=lambda each: not each.core.is_leader)
         self.rng.shuffle(followers)
-        event(leader, followers)
+        getattr(self, f"_{name.replace(' ', '_')}")(leader, followers)
 
     def _submit(self, process: Process, line: str) -> None:
         argv = line.encode().split()

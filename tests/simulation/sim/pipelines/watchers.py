@@ -42,7 +42,7 @@ class Watcher(asyncio.Protocol):
         transport.write(self._register)
 
     def connection_lost(self, error: Exception | None) -> None:
-        self._simulation.safety.coverage["closed watchers"] += bool(self._token)
+        self._simulation.coverage["closed watchers"] += bool(self._token)
         self._world.after(20 * MS, self._simulation.start_client)
 
     def data_received(self, data: bytes) -> None:

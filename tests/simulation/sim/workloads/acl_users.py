@@ -300,10 +300,8 @@ class UncheckedScript:
     def arrive(self, process: Process, user: bytes, name: LockName) -> None:
         names = (lock_name(_EMPTY_DB, key_of(name)),)
         script = _PUBLISHING_SCRIPT if name == SETS[0] else _NATIVE_SCRIPT
-        operations: list[Operation] = [Eval(script, names, (b"owner",), user=user)]
-        if process.simulation.knobs.has_read_lock_releases:
-            operations += _read_lock_release(user)
-        process.node.submit(self, operations)
+        call = Eval(script, names, (b"owner",), user=user)
+        process.node.submit(self, [call, *_read_lock_release(user)])
 
     def deliver(self, results: Sequence[Result]) -> None:
         """Ignore the reply: `PermissionChecker` checks the outcome in the log."""
@@ -398,7 +396,7 @@ class UserClient:
         allowed = None if rng.random() < 0.15 else rng.sample(SETS, rng.choice((0, 1, 2, 3)))
         change = UserChange(process, self._simulation.rules)
         name = rng.choice(NAMES)
-        if self._simulation.knobs.has_logins and rng.random() < 0.02:
+        if rng.random() < 0.02:
             name, allowed = b"default", ()  # revokes `requirepass`
         process.call(change.arrive, name, allowed)
 

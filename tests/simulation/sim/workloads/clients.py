@@ -264,11 +264,7 @@ class Client:
         self._strings: StringWorkload | None = None
         if knobs.strings:
             self._strings = StringWorkload(
-                self.world.rng(f"strings/{number}"),
-                self.keys,
-                self.owner,
-                knobs.renames,
-                has_lock_steps=knobs.has_lock_steps,
+                self.world.rng(f"strings/{number}"), self.keys, self.owner, knobs.renames
             )
         self._tries_rng: random.Random = self.world.rng(f"tries/{number}")
         self._cancel_rng: random.Random = self.world.rng(f"cancels/{number}")

@@ -48,7 +48,7 @@ class QuotaClient(UpgradeClient):
     def __init__(self, simulation: Simulation) -> None:
         super().__init__(simulation, 0)
         self._rng = simulation.world.rng("quota client")
-        self._coverage = simulation.safety.coverage
+        self._coverage = simulation.coverage
         self._existing: set[LockName] = set()
 
     def _draw(self) -> ops.Operation:

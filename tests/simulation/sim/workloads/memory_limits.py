@@ -152,7 +152,7 @@ class MemoryLimitScenario:
         self._world = simulation.world
         self._sizes = simulation.knobs.memory_limits
         self._rng = simulation.world.rng("memory limit faults")
-        self._coverage = simulation.safety.coverage
+        self._coverage = simulation.coverage
         self._shadow = LockTable()
         if "corrupt" in simulation.knobs.faults:
             canary.set_key(self._shadow)  # it counts toward the replicas' estimates

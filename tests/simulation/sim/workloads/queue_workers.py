@@ -88,6 +88,9 @@ class ItemChecker:
                 self._pushed.update([item for _, item in operation.pairs])
             elif isinstance(operation, BlockingPop) and isinstance(outcome, Blocked):
                 self._waiting[entry.first + number] = operation
+            elif isinstance(operation, Eval) and operation.script == _OVERRUN:
+                has_popped = table.locks.get(operation.names[0]) is not None
+                self._simulation.coverage["scripts that hit a limit after a pop"] += has_popped
         served = [self._end(each) for each in ended]
         # After the waits, because a `NodeGone` also discards the items that its own entry has handed out.
         for operation in entry.operations:

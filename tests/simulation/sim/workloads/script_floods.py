@@ -40,8 +40,7 @@ class ScriptFloodClient:
         self._simulation.world.after(3 * S, self._send_burst, 0)
         self._simulation.world.after(6 * S, self._send_burst, _SLOW_COUNT)
         self._simulation.world.after(4 * S, self._load_idle_script)
-        if self._simulation.knobs.has_reply_flood:
-            self._simulation.world.after(7 * S, self._flood_with_replies)
+        self._simulation.world.after(7 * S, self._flood_with_replies)
 
     def stop(self) -> None:
         """Do nothing: the bursts end by themselves."""

@@ -106,12 +106,9 @@ class StringWorkload:
         keys: list[LockName],
         owner: bytes,
         renames: float,
-        *,
-        has_lock_steps: bool = False,
     ) -> None:
         self.rng = rng
         self._renames = renames
-        self._has_lock_steps = has_lock_steps
         self._keys = keys
         self._owner = owner
         self._values: dict[LockName, bytes] = {}
@@ -179,8 +176,7 @@ class StringWorkload:
             steps.append(self.rng.choice(kinds))
         if name in self._values:
             steps.append(DelEx(name, self._values[name]))
-            if self._has_lock_steps:  # it fails, because the hold has ended
-                steps.append(Renew(name, self._values[name]))
+            steps.append(Renew(name, self._values[name]))  # it fails, because the hold has ended
             steps.append(LoggedQuery(GetString(name)))
         for each, _ in watched:
             steps.append(SetString(each, b"", self.rng.choice(_TTLS_MS), "NX"))

@@ -37,8 +37,6 @@ class UsersFileScenario:
         self._committed = LoadUsersFile(0, "", ())
         self._committed_at: list[int] = []
         """The log indexes of the committed files that no node has enforced yet."""
-        self.ignored = 0
-        """The number of logged files whose revision was not higher than the committed one."""
 
     def start(self) -> None:
         self._change()
@@ -106,7 +104,7 @@ class UsersFileScenario:
                 self._committed = operation
                 self._committed_at.append(index)
             else:
-                self.ignored += 1
+                self._simulation.coverage["outdated users files"] += 1
         self._check_users(table)
 
     def _check_users(self, table: LockTable) -> None:
