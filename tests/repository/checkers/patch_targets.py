@@ -9,6 +9,7 @@ This runs in its own process, because it can undo only the changes to attributes
 import inspect
 import pkgutil
 import sys
+from annotationlib import Format
 from collections.abc import Callable, Iterator
 
 _PATCHED_PACKAGES = ("resplock", "redis")
@@ -22,12 +23,20 @@ def _namespaces() -> dict[object, dict[str, object]]:
 
 
 def _accepts_arguments(replacement: object, original: object) -> bool:
-    """Return whether a function can be called with the positional arguments that the original requires."""
+    """Return whether a function can be called with exactly the arguments that the original requires."""
     if not (inspect.isfunction(replacement) and inspect.isfunction(original)):
         return True
-    count = original.__code__.co_argcount - len(original.__defaults__ or ())
-    code = replacement.__code__
-    return code.co_argcount >= count or bool(code.co_flags & inspect.CO_VARARGS)
+    parameters = inspect.signature(original, annotation_format=Format.STRING).parameters.values()
+    required = [each for each in parameters if each.default is each.empty]
+    positional = [each for each in required if each.kind <= each.POSITIONAL_OR_KEYWORD]
+    keywords = {each.name: each for each in required if each.kind is each.KEYWORD_ONLY}
+    try:
+        inspect.signature(replacement, annotation_format=Format.STRING).bind(
+            *positional, **keywords
+        )
+    except TypeError:
+        return False
+    return True
 
 
 def problems(patch: Callable[[], None]) -> Iterator[str]:
@@ -45,13 +54,12 @@ def problems(patch: Callable[[], None]) -> Iterator[str]:
             if not hasattr(owner, name):
                 yield f"{owner.__name__}.{name} does not exist"
             elif not _accepts_arguments(new, inspect.getattr_static(owner, name)):
-                yield f"{owner.__name__}.{name} has more parameters than its replacement"
+                yield f"{owner.__name__}.{name} has other parameters than its replacement"
 
 
 if __name__ == "__main__":
+    names, sys.argv[1:] = sys.argv[1:], ["--node-id=n3"]  # some mutants patch only that node
     found = [
-        f"{name}: {problem}"
-        for name in sys.argv[1:]
-        for problem in problems(pkgutil.resolve_name(name))
+        f"{name}: {problem}" for name in names for problem in problems(pkgutil.resolve_name(name))
     ]
     sys.exit("\n".join(found) or None)

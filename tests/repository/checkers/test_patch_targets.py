@@ -46,7 +46,8 @@ def test_edit_of_go_sdk_has_target(tmp_path: Path) -> None:
     ("name", "replacement", "problem"),
     [
         ("renamed", lambda store, ttl_ms: 0, "Store.renamed does not exist"),
-        ("deadline_after", lambda store: 0, "Store.deadline_after has more parameters"),
+        ("deadline_after", lambda store: 0, "Store.deadline_after has other parameters"),
+        ("deadline_after", lambda store, a, b: 0, "Store.deadline_after has other parameters"),
     ],
 )
 def test_stale_patch_is_reported_and_undone(

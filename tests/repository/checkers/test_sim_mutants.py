@@ -1,5 +1,6 @@
 """Each mutant of the simulators is detected: by the test that it names, or by one of the first seeds."""
 
+import re
 import subprocess
 import sys
 import zlib
@@ -13,7 +14,8 @@ from tests.simulation.sim.scenarios import SEEDS
 
 pytestmark = pytest.mark.timeout(600)
 
-MUTANTS_MIN = 400
+MUTANTS_MIN = 470
+"""Lower this only if the code that a mutant patched is gone."""
 SLICES = 8
 """CI tries the seeds of one in this many mutants. `make checkers` tries all."""
 
@@ -53,6 +55,8 @@ def test_directed_tests_fail_with_their_mutants() -> None:
 
 _FAULTY_MUTANTS = """
 from resplock.node.cluster.disk_stall import DiskStall
+from resplock.raft.core import RaftCore
+from resplock.state.table import LockTable
 from tests.simulation.sim.mutants import directed
 from tests.simulation.sim.mutants.mutation import MUTANTS, detected_by
 
@@ -63,6 +67,12 @@ def harmless(patch): pass
 
 @detected_by(file, test)
 def stale(patch): patch.setattr(DiskStall, "tick", lambda self: self.renamed)
+
+@detected_by(file, test)
+def swallowed(patch): patch.setattr(LockTable, "acquire", lambda self: None)
+
+@detected_by(file, test)
+def too_early(patch): patch.setattr(RaftCore, "campaign", lambda self: None)
 
 @detected_by(file, "test_renamed")
 def orphan(patch): pass
@@ -77,6 +87,8 @@ print(directed.find_problems(list(MUTANTS)))
 def test_directed_test_that_proves_nothing_is_reported() -> None:
     printed = run_python("-c", _FAULTY_MUTANTS).stdout
     assert "'harmless': 'its test passes'" in printed
-    assert "'stale': \"it no longer fits the code" in printed
+    assert re.search(r"'stale': .it no longer fits the code: AttributeError", printed)
+    assert re.search(r"'swallowed': .it no longer fits the code: TypeError", printed)
+    assert "fails only in its setup" in printed
     assert "'orphan': 'CI has no test of that name'" in printed
     assert "also fails without it" in printed

@@ -8,6 +8,6 @@ A mutant is a function that patches the code under test, and its docstring descr
 that code changes every run, so no seed is recorded. Instead, a mutant either has a scenario in which most
 seeds expose it, or names a directed test.
 
-`mutation` registers and applies mutants, `detection` tries seeds, and `directed` runs tests. The other
-modules hold the mutants.
+`mutation` registers and applies mutants, `detection` tries seeds, `directed` runs tests, and `staleness`
+rejects failures for the wrong reason. The other modules hold the mutants.
 """

@@ -4,7 +4,8 @@ import importlib
 import pkgutil
 from pathlib import Path
 
-from tests.simulation.sim.mutants.mutation import MUTANTS, STALE_PATCH_ERRORS, mutant_applied
+from tests.simulation.sim.mutants.mutation import MUTANTS, mutant_applied
+from tests.simulation.sim.mutants.staleness import stale_patch_errors
 from tests.simulation.sim.report import Report
 
 for _module in pkgutil.iter_modules([str(Path(__file__).parent)]):
@@ -17,8 +18,7 @@ for _simulator in ("joining", "pipelines"):
 def try_seed(name: str, seed: int) -> Report | None:
     """Run a mutant's scenario with the mutant. Return the report if it has the expected violation."""
     mutant = MUTANTS[name]
-    with mutant_applied(name):
+    with mutant_applied(name), stale_patch_errors() as errors:
         report = mutant.scenario(seed)
-    is_stale = any(error in report.violation for error in STALE_PATCH_ERRORS)
-    assert not is_stale, f"{name} no longer fits the code: {report.violation}"
+    assert not errors, f"{name} no longer fits the code: {errors[0]!r}"
     return report if report.violation and report.violation.startswith(mutant.rule) else None

@@ -7,7 +7,8 @@ import pytest
 from _pytest.runner import runtestprotocol
 
 from tests import ROOT
-from tests.simulation.sim.mutants.mutation import MUTANTS, STALE_PATCH_ERRORS, mutant_applied
+from tests.simulation.sim.mutants.mutation import MUTANTS, mutant_applied
+from tests.simulation.sim.mutants.staleness import stale_patch_errors
 
 
 def find_problems(names: Sequence[str]) -> dict[str, str]:
@@ -37,23 +38,20 @@ class _Plugin:
 def _check(name: str, cases: list[pytest.Item]) -> str:
     """Return why no case of a test detects the mutant, or an empty string if one does."""
     for case in cases:
-        with mutant_applied(name):
-            failure = _failure_of(case)
-        if failure is None:
-            continue
-        if any(error in failure for error in STALE_PATCH_ERRORS):
-            return f"it no longer fits the code: {failure}"
-        return "" if _failure_of(case) is None else f"{case.nodeid} also fails without it"
+        with mutant_applied(name), stale_patch_errors() as errors:
+            phase = _failed_phase(case)
+        if errors:
+            return f"it no longer fits the code: {errors[0]!r}"
+        if phase == "call":
+            return f"{case.nodeid} also fails without it" if _failed_phase(case) else ""
+        if phase:
+            return f"{case.nodeid} fails only in its {phase}"
     return "its test passes" if cases else "CI has no test of that name"
 
 
-def _failure_of(case: pytest.Item) -> str | None:
-    """Run a test, and return the message of its failure, or None if it did not fail."""
+def _failed_phase(case: pytest.Item) -> str:
+    """Run a test, and return the phase in which it first failed, or an empty string."""
     # A test class's instance is cached, and would keep the state of the earlier run.
     for cached in ("_instance", "_obj") if case.cls else ():
         vars(case).pop(cached, None)
-    for report in runtestprotocol(case, log=False):
-        if report.failed:
-            crash = getattr(report.longrepr, "reprcrash", None)
-            return crash.message if crash else str(report.longrepr)
-    return None
+    return next((report.when for report in runtestprotocol(case, log=False) if report.failed), "")

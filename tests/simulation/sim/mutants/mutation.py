@@ -26,14 +26,6 @@ type Mutation = Callable[[Patch], None]
 
 MUTANTS = Registry(scenario=None, rule="", test="")
 
-STALE_PATCH_ERRORS = (
-    "has no attribute",
-    "is not defined",
-    "positional argument",
-    "keyword argument",
-)
-"""Parts of the errors that a mutant causes once it no longer fits the code. They are no detection."""
-
 
 def mutant_with(**knobs: Any) -> Callable[[Mutation], Mutation]:
     """Register a mutant that most seeds detect, if these knobs override the drawn ones."""
