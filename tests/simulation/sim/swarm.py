@@ -83,6 +83,7 @@ def draw_knobs(seed: int) -> Knobs:
         _draw_stale_disk,
         _draw_bad_states_and_upgrade,
         _draw_disruptions,
+        _draw_snapshot_transfers,
         _draw_restores,
         _draw_leader_priorities,
         _draw_collection_workloads,
@@ -293,6 +294,14 @@ def _draw_disruptions(rng: random.Random, knobs: Knobs) -> Knobs:
     if rng.random() < 0.8 or not knobs.faults:
         return knobs
     return replace(knobs, faults=knobs.faults | {"flap": 1 * S, "election": 3 * S})
+
+
+def _draw_snapshot_transfers(rng: random.Random, knobs: Knobs) -> Knobs:
+    """Make followers need snapshots, if they are to crash while they receive one."""
+    if "snapshot-crash" not in knobs.faults:
+        return knobs
+    faults = {"partition": rng.choice((2, 5)) * S} | knobs.faults
+    return replace(knobs, faults=faults, snapshot_entries=min(knobs.snapshot_entries, 60))
 
 
 def _draw_restores(rng: random.Random, knobs: Knobs) -> Knobs:
