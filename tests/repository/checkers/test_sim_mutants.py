@@ -54,6 +54,7 @@ def test_directed_tests_fail_with_their_mutants() -> None:
 
 
 _FAULTY_MUTANTS = """
+import tests  # selects the pure-Python build
 from resplock.node.cluster.disk_stall import DiskStall
 from resplock.raft.core import RaftCore
 from resplock.state.table import LockTable

@@ -8,11 +8,13 @@ import pytest
 
 from resplock.node.messages import AclOutdated, ForwardCommands, NodeMessage, NotProposed
 from resplock.node.replay import NO_OP
+from resplock.node.users_file import UsersFileProposer
 from resplock.operations import (
     AclDelUser,
     AclSetUser,
     GetLock,
     KeepAlive,
+    LoadUsersFile,
     LockInfo,
     Operation,
     User,
@@ -395,3 +397,12 @@ def test_new_commands_do_not_overtake_returned_ones(trio: Trio) -> None:
     deliver([first], N2, trio["n1"])
     trio.settle()
     assert type_names(bob.take()) == ["Granted", "Released", "Granted"]
+
+
+def test_follower_submits_its_newer_users_file(trio: Trio) -> None:
+    follower = trio["n2"]
+    proposer = UsersFileProposer(follower.node)
+    proposer.set_file(LoadUsersFile(2, "users", ()))
+    assert proposer.poll(follower.now_ms)
+    trio.pass_time(200)
+    assert [each.node.table.users.file.revision for each in trio.servers.values()] == [2, 2, 2]

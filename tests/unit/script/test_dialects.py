@@ -231,3 +231,12 @@ def test_native_scripts_have_same_fingerprint_in_every_dialect() -> None:
         for source, _ in NATIVE_SCRIPTS
     }
     assert found == set(NATIVE_BY_SHAPE)
+
+
+def test_restored_script_runs_in_dialect_of_its_level() -> None:
+    """A restore compiles it in the newest dialect, in which it would see more functions."""
+    script = b"local library = string return library.format and 1 or 0"
+    table = new_table(levels.RELEASE_0_5)
+    table.apply(1, 1, [ScriptLoad(script)])
+    restored = restore(iter(image(table)))
+    assert restored.apply(2, 1, [Eval(script)]) == table.apply(2, 1, [Eval(script)])

@@ -86,7 +86,10 @@ def restart_verifies_node_that_is_not_alone(patch: Patch) -> None:
     edit_source(patch, Verification.start, " or not was_verified", "")
 
 
-@mutant("J2")
+@detected_by(
+    "unit/server/membership/test_auto_join.py",
+    "TestFormation::test_new_node_joins_although_no_initial_member_responds",
+)
 def empty_node_takes_list_for_membership(patch: Patch) -> None:
     """Empty nodes that find a cluster start as its voters, instead of waiting to be added as learners."""
     real = formation.decide

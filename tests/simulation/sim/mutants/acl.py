@@ -55,7 +55,7 @@ def leader_keeps_backlog_after_acl_change(patch: Patch) -> None:
     patch.setattr(Backlog, "reject_outdated_forwards", lambda self: None)
 
 
-@mutant_with(**ACL_USERS)
+@detected_by("unit/node/test_users.py", "test_commands_returned_by_deposed_leader_are_rechecked")
 def returned_commands_skip_acl_recheck(patch: Patch) -> None:
     """I15: returned commands are resubmitted without a check against the current permissions."""
     real = Backlog.reject_unauthorized
@@ -225,7 +225,7 @@ def snapshot_loses_users_file_revision(patch: Patch) -> None:
     mutate_restored(patch, forget)
 
 
-@mutant_with(**USERS_FILES)
+@detected_by("unit/node/test_users.py", "test_follower_submits_its_newer_users_file")
 def only_leader_submits_users_file(patch: Patch) -> None:
     """I49: a password stays valid although a follower has the file that revokes it."""
     edit_source(patch, UsersFileProposer.poll, "not node.is_caught_up", "not node.core.is_leader")

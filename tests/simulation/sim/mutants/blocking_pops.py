@@ -70,7 +70,10 @@ def possibly_delivered_item_is_returned_to_list(patch: Patch) -> None:
     patch.setattr(blocking_pops, "discard_claimed", forget_claimed)
 
 
-@mutant_with(**WORKERS)
+@detected_by(
+    "unit/node/blocking/test_item_reports.py",
+    "test_item_is_claimed_before_delivery_and_reported_after",
+)
 def offered_item_is_delivered_before_claim(patch: Patch) -> None:
     """If its node is presumed dead, an offered item is also delivered to another client."""
     real = Waiters.on_waits_ended

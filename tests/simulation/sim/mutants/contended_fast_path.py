@@ -45,7 +45,7 @@ def dry_run_raises_internal_error(patch: Patch) -> None:
     """Every try then goes through the log, so no reply shows the bug."""
 
     def try_apply(self: DryRun, operation: object) -> None:
-        raise AttributeError
+        raise RuntimeError
 
     patch.setattr(DryRun, "try_apply", try_apply)
 

@@ -264,7 +264,7 @@ def leader_keeps_match_index_of_restarted_follower(patch: Patch) -> None:
 # --- reads ---------------------------------------------------------------------------------------
 
 
-@mutant_with(**BUSY, lease=False, faults=PAUSES)
+@detected_by("unit/raft/test_reads.py", "test_deposed_leader_serves_no_read")
 def leader_serves_reads_without_heartbeat_round(patch: Patch) -> None:
     """Pitfall 9: a deposed leader serves stale reads."""
     patch.setattr(
@@ -272,7 +272,7 @@ def leader_serves_reads_without_heartbeat_round(patch: Patch) -> None:
     )
 
 
-@mutant_with(**BUSY | {"servers": 2}, lease=False, delay=10 * MS, faults={"membership": 200 * MS})
+@detected_by("unit/raft/test_reads.py", "test_removal_of_last_follower_confirms_pending_read")
 def read_waits_for_removed_follower(patch: Patch) -> None:
     """I87: as in 0.7.0, only a heartbeat reply or a later read confirms a read."""
     without_confirmation = SimpleNamespace(**vars(replication) | {"confirm_reads": lambda _: None})
@@ -315,7 +315,11 @@ def lease_outlasts_election_timeout(patch: Patch) -> None:
     patch.setattr(Lease, "__init__", init)
 
 
-@mutant_with(**DISTANT | {"faults": {"partition": 1 * S}, "faulty": 10 * S})
+@mutant_with(
+    **DISTANT
+    | {"faults": {}, "faulty": 3 * S}
+    | {"keys": 8, "operations_per_s": 100, "delay": 10 * MS}
+)
 def follower_serves_reads_from_local_state(patch: Patch) -> None:
     """A follower serves queries from its own, possibly stale, state."""
     real = Forwarder.forward
@@ -735,7 +739,10 @@ def renewal_changes_fencing_token(patch: Patch) -> None:
     )
 
 
-@mutant
+@detected_by(
+    "unit/state/locks/test_late_requests.py",
+    "test_late_release_with_old_token_keeps_newer_hold_of_owner",
+)
 def release_ignores_fencing_token(patch: Patch) -> None:
     """I7: a stale fencing token releases a newer hold of the same owner."""
     real = LockTable.release

@@ -203,7 +203,7 @@ def extended_lua_is_enabled_below_its_level(patch: Patch) -> None:
     patch.setattr(scripts, "_dialect", lambda store: dialects.NEWEST)
 
 
-@mutant_with(**STORED)
+@detected_by("unit/script/test_dialects.py", "test_restored_script_runs_in_dialect_of_its_level")
 def restored_script_runs_in_newest_dialect(patch: Patch) -> None:
     """I102: a script from a snapshot sees functions that it does not see on the other servers."""
     patch.setattr(Program, "_recompile", lambda self, dialect: None)

@@ -46,7 +46,10 @@ SNAPSHOTS = WORLD | {
 """`WORLD`, plus snapshots between a command and its SKIP entry, and restarts from them."""
 
 
-@mutant_with(**WORLD)
+@detected_by(
+    "unit/node/recovery/test_poison_entries.py",
+    "test_node_that_can_apply_command_leads_and_resyncs_others",
+)
 def command_is_skipped_without_agreement(patch: Patch) -> None:
     """One server skips a command on its own, although another may have acknowledged it."""
     patch.setattr(PoisonEntrySkipper, "_unnecessary_reason", lambda self: "")

@@ -319,3 +319,12 @@ def test_full_cluster_frees_lock_but_rejects_release_that_it_cannot_remember():
         ops.Released(holds=1),
         ops.Released(),
     ]
+
+
+def test_late_release_with_old_token_keeps_newer_hold_of_owner() -> None:
+    state = State()
+    first, _, second = state.run(
+        ops.Acquire(A, b"me"), ops.Release(A, b"me"), ops.Acquire(A, b"me")
+    )
+    late = ops.Release(A, b"me", first.version)
+    assert state.run(late) == [ops.Stale(A, first.version, second.version)]
