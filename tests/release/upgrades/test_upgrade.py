@@ -396,7 +396,11 @@ def test_new_mixed_cluster_starts_at_level_of_older_release(
 
 
 def test_add_rejects_node_below_feature_level(make_cluster: MakeCluster, release: Release) -> None:
-    cluster = make_cluster(2).start()
+    """The cluster is an upgraded one. The ID of a new one has its level, so the old node would exit."""
+    cluster = start_all(make_cluster(2), release, PREVIOUS)
+    wait_for_level(cluster, LEVELS[PREVIOUS])
+    leader = start_all(cluster, release, __version__).leader()
+    eventually(lambda: leader.call("RAFT.UPGRADE") == "OK", "the upgrade")
     wait_for_level(cluster, levels.NEWEST)
     guest = cluster.join("n3", settings=release(PREVIOUS))
     rejected = cluster["n1"].call("RAFT.ADD", guest.id, guest.address)
