@@ -1,15 +1,18 @@
 """The real Python client violates no belief oracle in the simulator, and each control does."""
 
+import asyncio
 import gc
 
 import pytest
 
 from tests.framework.tiers import sampled
+from tests.simulation.sim.client.application import Application, LockSpec
 from tests.simulation.sim.client.cluster import Cluster
 from tests.simulation.sim.client.mutants import MUTANTS, mutant_applied
 from tests.simulation.sim.client.plans import Fault, describe, parse_faults
 from tests.simulation.sim.client.seeds import simulate
-from tests.simulation.sim.client.sweep import SCRIPTS, Outcome, run, sweep
+from tests.simulation.sim.client.sweep import SCRIPTS, Outcome, Script, run, sweep
+from tests.simulation.sim.environment.host import Clock
 from tests.simulation.sim.scenarios import SEEDS
 
 pytestmark = pytest.mark.timeout(300)
@@ -44,6 +47,25 @@ def test_late_arrival_and_copy_of_every_command(name: str) -> None:
 @pytest.mark.parametrize("seed", range(1, 8))
 def test_seed_passes_under_faults(seed: int) -> None:
     assert simulate(seed).violation == ""
+
+
+@pytest.mark.parametrize(("option", "rule"), [("at_least", "ATLEAST"), ("delay", "DELAY")])
+@pytest.mark.parametrize(("rate_permille", "is_violation"), [(1009, False), (1030, True)])
+def test_oracle_allows_for_drift_of_leader_clock(
+    option: str, rule: str, rate_permille: int, is_violation: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The leader measures these times on its own clock, which may run as fast as the knobs allow."""
+
+    async def hold(app: Application) -> None:
+        app.abandon(await app.acquire(LockSpec(options={option: 15.0, "auto_renew": False})))
+
+    async def wait(app: Application) -> None:
+        await asyncio.sleep(0.3)
+        await app.release(await app.acquire(LockSpec(options={"blocking_timeout": 30})))
+
+    monkeypatch.setattr(Clock, "mono_ms", lambda _, now_us: now_us * rate_permille // 1_000_000)
+    violation = run(Script(hold, wait, {"drift_permille": 9}), {}).violation
+    assert violation.partition(":")[0] == (rule if is_violation else "")
 
 
 def test_finished_run_is_freed() -> None:

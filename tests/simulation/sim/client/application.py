@@ -69,8 +69,8 @@ class LockSpec:
                 lock = new("Lock", keys[0])
         return _Blocking(lock) if has_threads else lock
 
-    def terms(self, slot: int | None) -> Terms:
-        """Return what the documentation promises for a hold."""
+    def terms(self, slot: int | None, clock_rate: float) -> Terms:
+        """Return what the documentation promises for a hold, if no leader's clock is faster than this."""
         mode = Mode.SHARED if self.kind == "reader" else Mode.EXCLUSIVE
         if KEYS[self.kind][0] in ("permits", "slots"):
             mode = Mode.SEMAPHORE
@@ -79,8 +79,8 @@ class LockSpec:
             LIMIT,
             self._permits,
             slot,
-            delay_ms=self.options.get("delay", 0) * 1000,
-            at_least_ms=self.options.get("at_least", 0) * 1000,
+            delay_ms=self.options.get("delay", 0) * 1000 / clock_rate,
+            at_least_ms=self.options.get("at_least", 0) * 1000 / clock_rate,
         )
 
     @property
@@ -177,10 +177,9 @@ class Application:
         self.trace("holds", f"{holds[0]} for {lock.remaining:.3f} s")
         self._holds[lock] = holds
         deadline_ms = self._deadline_ms(lock)
+        terms = spec.terms(lock.slot, self.cluster.rate_max)
         for hold in holds:
-            self._beliefs.began(
-                self.cluster.now_ms, hold, asked, deadline_ms, spec.terms(lock.slot)
-            )
+            self._beliefs.began(self.cluster.now_ms, hold, asked, deadline_ms, terms)
             self._deadlines_ms[hold] = deadline_ms
             self._releasing.discard(hold)
         self.cluster.check_holds_exist()
