@@ -71,7 +71,7 @@ async def test_server_that_does_not_report_database_gets_no_acquire(
         return hello if b"HELLO" in chunk else None
 
     with proxy(server.port, hide_database) as port:
-        client = program.client(port)
+        client = program.client(port, protocol=3)
         await fill_pool(client.connection_pool, pooled)
         with pytest.raises(redis.ResponseError, match=r"needs resplock 0\.12\.0 or later"):
             await program.lock(client, name).acquire()
