@@ -20,11 +20,8 @@ final class AsyncScope {
         (lock, notAcquired) -> {
           if (notAcquired == null) {
             start(lock, work)
-                .thenAccept(value -> finish(lock, value, result))
-                .exceptionally(failure -> {
-                  release(lock, null, failure, result);
-                  return null;
-                });
+                .thenApply(value -> Unfinished.reject(lock, value))
+                .whenComplete((value, failure) -> release(lock, value, failure, result));
           } else {
             result.completeExceptionally(notAcquired);
           }
@@ -41,14 +38,6 @@ final class AsyncScope {
           held.ensureHeld();
           return work.apply(held);
         });
-  }
-
-  private static <T> void finish(HeldLock lock, T value, CompletableFuture<T> result) {
-    if (Unfinished.takesOver(lock, value)) {
-      result.complete(value);
-    } else {
-      release(lock, value, null, result);
-    }
   }
 
   private static <T> void release(

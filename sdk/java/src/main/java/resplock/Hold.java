@@ -50,10 +50,9 @@ final class Hold {
   /** Completes with the reason for the loss, or with null at the release. */
   final CompletableFuture<Exception> ended = new CompletableFuture<>();
 
-  final CompletableFuture<Release> released = new CompletableFuture<>();
-
   private final Engine engine;
   private final long maxHold;
+  private final CompletableFuture<Release> released = new CompletableFuture<>();
   private final EventLoop.Timer timer = new EventLoop.Timer();
   private final EventLoop.Timer maxHoldTimer = new EventLoop.Timer();
   private Call renewal;

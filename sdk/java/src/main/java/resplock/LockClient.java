@@ -181,13 +181,11 @@ public final class LockClient implements AutoCloseable {
    * steps. An interrupt from elsewhere does not end the lock, which is renewed until the work
    * returns.
    *
-   * <p>If the work returns an unfinished future, thread or process, this method returns it
-   * immediately, and the lock is held until it is done or canceled. Only {@link #withLockAsync}
-   * reports a loss during that time. Call this method outside a database transaction, so that the
-   * commit precedes the release.
+   * <p>Call this method outside a database transaction, so that the commit precedes the release.
    *
-   * @throws IllegalStateException if the work returns a stream or a publisher, which would run
-   *     after the release
+   * @throws IllegalStateException if the work returns an unfinished future, a running thread or
+   *     process, a stream or a publisher. The lock is released, and that result is not stopped.
+   *     Wait for it inside the work, or use {@link #withLockAsync}.
    * @throws E if the work throws it, and the lock was not lost
    * @throws LockLostException if the lock was lost. An exception thrown by {@code work} is attached
    *     as suppressed.
@@ -253,8 +251,8 @@ public final class LockClient implements AutoCloseable {
    * }</pre>
    *
    * <p>Canceling the result withdraws a pending request. Work that has been granted the lock keeps
-   * it until its stage completes. A loss does not stop the work: use {@link HeldLock#onLost} or
-   * {@link HeldLock#ensureHeld}.
+   * it until its stage completes, so call {@code orTimeout} on the result, not on that stage. A
+   * loss does not stop the work: use {@link HeldLock#onLost} or {@link HeldLock#ensureHeld}.
    *
    * <p>{@code work} is called on a pool of eight threads, which completes the futures of all
    * clients, so it should not block. A blocked pool delays other futures until it has added
@@ -289,7 +287,6 @@ public final class LockClient implements AutoCloseable {
    */
   @Override
   public void close() {
-    Unfinished.releaseAllFinished();
     Blocking.join(engine.close());
   }
 
@@ -297,7 +294,6 @@ public final class LockClient implements AutoCloseable {
     checkName(name);
     var acquisition =
         new Acquisition(engine, name, requireNonNull(options, "options"), maxWaitNanos);
-    Unfinished.releaseFinished(name);
     EventLoop.execute(acquisition::start);
     return acquisition;
   }

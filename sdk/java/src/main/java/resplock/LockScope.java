@@ -28,10 +28,7 @@ final class LockScope implements AutoCloseable {
       INNERMOST.set(scope);
       lock.onLost(_ -> scope.interrupt());
       lock.ensureHeld();
-      result = work.call(lock);
-      if (Unfinished.takesOver(lock, result)) {
-        return result;
-      }
+      result = Unfinished.reject(lock, work.call(lock));
     } catch (Throwable failure) {
       scope.releaseAfter(failure, lock);
       throw failure;

@@ -55,6 +55,29 @@ class FutureTest extends Fixture {
     assertFalse(hasWorked.get());
   }
 
+  @ParameterizedTest
+  @ValueSource(booleans = {true, false})
+  void workKeepsLockAfterResultTimesOutOrIsCanceled(boolean timesOut) throws Exception {
+    var started = new CompletableFuture<Void>();
+    var work = new CompletableFuture<Void>();
+    var result =
+        client.withLockAsync(
+            name,
+            _ -> {
+              started.complete(null);
+              return work;
+            });
+    started.get();
+    if (timesOut) {
+      assertInstanceOf(TimeoutException.class, failureOf(result.orTimeout(1, MILLISECONDS)));
+    } else {
+      assertTrue(result.cancel(true));
+    }
+    assertTrue(client.tryAcquire(name, Duration.ofMillis(300)).isEmpty());
+    assertTrue(work.complete(null));
+    client.tryAcquire(name, Duration.ofSeconds(10)).orElseThrow().close();
+  }
+
   @Test
   void stageThatHasAlreadyEndedWithdrawsNothing() throws Exception {
     HeldLock holder = client.acquire(name);

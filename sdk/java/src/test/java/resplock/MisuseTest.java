@@ -1,23 +1,27 @@
 package resplock;
 
+import static java.util.concurrent.CompletableFuture.completedFuture;
+import static java.util.concurrent.TimeUnit.MILLISECONDS;
+import static java.util.concurrent.TimeUnit.SECONDS;
 import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertInstanceOf;
 import static org.junit.jupiter.api.Assertions.assertSame;
 import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import java.lang.ref.WeakReference;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
-import java.util.concurrent.CompletionStage;
-import java.util.concurrent.FutureTask;
+import java.util.concurrent.Executors;
+import java.util.concurrent.Semaphore;
 import java.util.concurrent.SubmissionPublisher;
-import java.util.concurrent.atomic.AtomicInteger;
 import java.util.stream.Stream;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.params.ParameterizedTest;
-import org.junit.jupiter.params.provider.CsvSource;
 import org.junit.jupiter.params.provider.ValueSource;
 
-/** A leaked lock is renewed, and work that outlives its call keeps its lock or is rejected. */
+/** A leaked lock is renewed, and a result that would outlive its lock is rejected. */
 class MisuseTest extends Fixture {
   private static final LockOptions OPTIONS = ttl(3000);
 
@@ -37,108 +41,89 @@ class MisuseTest extends Fixture {
     eventually("a warning", () -> warnings.toString().contains("lost the lock"));
   }
 
-  @ParameterizedTest
-  @ValueSource(strings = {"future", "stage", "task", "thread", "nested"})
-  void lockIsHeldUntilUnfinishedResultEnds(String kind) throws Exception {
+  /** Expects each scoped method to reject the result, and to have released the lock by then. */
+  private void assertRejected(Object result) throws Exception {
     FakeNode node = node();
     LockClient client = client(node);
-    var gate = new CompletableFuture<Integer>();
-    var task = new FutureTask<>(gate::join);
-    var thread = new Thread(task);
-    thread.setDaemon(true);
-    thread.start();
-    Object unfinished =
-        switch (kind) {
-          case "stage" -> gate.minimalCompletionStage();
-          case "task" -> task;
-          case "thread" -> thread;
-          default -> gate;
-        };
-    assertSame(
-        unfinished,
-        kind.equals("nested")
-            ? client
-                .withLockAsync("job", OPTIONS, _ -> CompletableFuture.completedFuture(unfinished))
-                .get()
-            : client.withLock("job", OPTIONS, _ -> unfinished));
-    assertEquals(List.of(), node.received("RELEASE"));
-    node.await("RENEW", 1);
-    assertEquals(List.of(), node.received("RELEASE"));
-    gate.completeExceptionally(new IllegalStateException("the job failed"));
-    node.await("RELEASE", 1);
-  }
-
-  @ParameterizedTest
-  @CsvSource({"acquire, false", "acquire, true", "close, false", "close, true"})
-  void releasePrecedesCallFromDependentStage(String call, boolean isMinimal) throws Exception {
-    FakeNode node = node();
-    LockClient client = client(node);
-    var work = new CompletableFuture<Integer>();
-    CompletionStage<Integer> releases =
-        client
-            .withLock("job", _ -> isMinimal ? work.minimalCompletionStage() : work)
-            .thenApply(_ -> {
-              if (call.equals("acquire")) {
-                client.acquireAsync("job").join();
-              } else {
-                client.close();
-              }
-              return node.received("RELEASE").size();
-            });
-    work.complete(0);
-    assertEquals(1, releases.toCompletableFuture().get());
-  }
-
-  @Test
-  void acquireDoesNotInspectWorkOfOtherLocks() throws Exception {
-    LockClient client = client(node());
-    var inspections = new AtomicInteger();
-    var work =
-        new CompletableFuture<Integer>() {
-          @Override
-          public boolean isDone() {
-            inspections.incrementAndGet();
-            return super.isDone();
-          }
-        };
-    assertSame(work, client.withLock("job", _ -> work));
-    inspections.set(0);
-    client.acquire("other").close();
-    assertEquals(0, inspections.get());
-    work.complete(0);
-  }
-
-  @Test
-  void lockIsHeldUntilReturnedProcessExits() throws Exception {
-    FakeNode node = node();
-    LockClient client = client(node);
-    Process child = client.withLock("job", _ -> new ProcessBuilder("cat").start());
-    assertEquals(List.of(), node.received("RELEASE"));
-    child.getOutputStream().close();
-    node.await("RELEASE", 1);
-    assertSame(child, client.withLock("job", _ -> child));
+    assertContains(
+        "withLockAsync",
+        assertThrows(IllegalStateException.class, () -> client.withLock("job", _ -> result)));
+    assertEquals(1, node.received("RELEASE").size());
+    assertInstanceOf(
+        IllegalStateException.class,
+        failureOf(client.withLockAsync("job", _ -> completedFuture(result))));
     assertEquals(2, node.received("RELEASE").size());
   }
 
-  @Test
-  void finishedResultIsReleasedBeforeReturn() throws Exception {
+  private void assertAccepted(Object result) throws Exception {
     FakeNode node = node();
-    client(node).withLock("job", _ -> CompletableFuture.completedStage(1));
-    assertEquals(1, node.received("RELEASE").size());
+    LockClient client = client(node);
+    assertSame(result, client.withLock("job", _ -> result));
+    assertSame(result, client.withLockAsync("job", _ -> completedFuture(result)).get());
+    assertEquals(2, node.received("RELEASE").size());
+  }
+
+  @ParameterizedTest
+  @ValueSource(strings = {"future", "stage", "task", "thread"})
+  void runningResultIsRejectedAndKeepsRunning(String kind) throws Exception {
+    var gate = new CompletableFuture<Integer>();
+    var task = new Task<>(gate::get);
+    Object result =
+        switch (kind) {
+          case "stage" -> gate.minimalCompletionStage();
+          case "task" -> task;
+          case "thread" -> task.thread;
+          default -> gate;
+        };
+    assertRejected(result);
+    gate.complete(7);
+    assertEquals(7, task.get());
+    task.thread.join();
+    assertAccepted(result);
   }
 
   @Test
-  void lazyResultIsRejected() throws Exception {
-    FakeNode node = node();
-    LockClient client = client(node);
-    for (Object lazy : List.of(Stream.of(1), new SubmissionPublisher<>())) {
-      assertContains(
-          "without the lock",
-          assertThrows(IllegalStateException.class, () -> client.withLock("job", _ -> lazy)));
-      assertContains(
-          "without the lock",
-          failureOf(client.withLockAsync("job", _ -> CompletableFuture.completedFuture(lazy))));
-    }
-    assertEquals(4, node.received("RELEASE").size());
+  void pollerIsRejectedAndKeepsRunning() throws Exception {
+    var polls = new Semaphore(0);
+    var scheduler = closing(Executors.newSingleThreadScheduledExecutor());
+    assertRejected(scheduler.scheduleWithFixedDelay(polls::release, 0, 10, MILLISECONDS));
+    polls.drainPermits();
+    assertTrue(polls.tryAcquire(2, 30, SECONDS));
+  }
+
+  @Test
+  void runningProcessIsRejectedAndKeepsRunning() throws Exception {
+    Process child = new ProcessBuilder("cat").start();
+    closing(child::destroy);
+    assertRejected(child);
+    child.getOutputStream().close();
+    assertEquals(0, child.waitFor());
+    assertAccepted(child);
+  }
+
+  @Test
+  void lazyResultIsRejectedAndStaysUsable() throws Exception {
+    var stream = Stream.of(1);
+    assertRejected(stream);
+    assertEquals(List.of(1), stream.toList());
+    var publisher = new SubmissionPublisher<>();
+    assertRejected(publisher);
+    assertFalse(publisher.isClosed());
+  }
+
+  @Test
+  void workMayReturnItsOwnThread() throws Exception {
+    assertSame(Thread.currentThread(), client(node()).withLock("job", _ -> Thread.currentThread()));
+  }
+
+  @Test
+  void workThatHasReleasedItsLockMayReturnAnything() throws Exception {
+    var running = new CompletableFuture<Void>();
+    LockClient.Work<Object, RuntimeException> work =
+        lock -> {
+          lock.close();
+          return running;
+        };
+    assertSame(running, client(node()).withLock("job", work));
   }
 }

@@ -55,15 +55,6 @@ class ServerTest extends Fixture {
     eventually("an interrupt", Thread.currentThread()::isInterrupted);
   }
 
-  /** The end of the thread wakes the caller and a worker, which then race to start the release. */
-  @Test
-  void tryLockSucceedsOnceReturnedThreadHasEnded() throws Exception {
-    Runnable work = () -> LockSupport.parkNanos(MILLISECOND);
-    for (int i = 0; i < 500; i++) {
-      client.withLock(name, NO_WAIT, _ -> Thread.ofPlatform().start(work)).join();
-    }
-  }
-
   @Test
   void refreshedWaitKeepsItsPosition() throws Exception {
     LockClient.Builder refreshing = builder().urls(SERVER.url());

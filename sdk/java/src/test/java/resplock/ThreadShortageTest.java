@@ -1,17 +1,24 @@
 package resplock;
 
+import static java.util.concurrent.CompletableFuture.completedFuture;
 import static java.util.concurrent.TimeUnit.SECONDS;
+import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertInstanceOf;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import java.util.concurrent.CountDownLatch;
+import java.util.concurrent.ForkJoinPool;
+import java.util.concurrent.Semaphore;
 import java.util.concurrent.ThreadFactory;
 import java.util.concurrent.ThreadPoolExecutor;
 import java.util.concurrent.atomic.AtomicInteger;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.parallel.Isolated;
 
-/** While the JVM cannot start a thread, notifications are late, but none is dropped. */
+/**
+ * While the JVM cannot start a thread, notifications are late, but none is dropped. Nothing depends
+ * on the application's pools.
+ */
 @Isolated
 class ThreadShortageTest extends Fixture {
   /** Makes the pool fail to start a thread three times. */
@@ -46,6 +53,22 @@ class ThreadShortageTest extends Fixture {
     eventually("the work to end", work::isDone);
     assertInstanceOf(LockLostException.class, failureOf(work));
     eventually("the warning", () -> warnings.toString().contains("lost the lock"));
+  }
+
+  @Test
+  void locksWorkWhileCommonPoolIsFull() throws Exception {
+    var gate = new Semaphore(0); // unlike a join, it does not make the pool add a thread
+    int tasks = 1000;
+    closing(() -> gate.release(tasks));
+    for (int i = 0; i < tasks; i++) {
+      ForkJoinPool.commonPool().execute(gate::acquireUninterruptibly);
+    }
+    FakeNode node = node();
+    LockClient client = client(node);
+    client.runWithLock("k", ttl(3000), _ -> node.await("RENEW", 1));
+    assertEquals(1, client.withLockAsync("k", _ -> completedFuture(1)).get(20, SECONDS));
+    assertEquals(2, node.received("RELEASE").size());
+    assertTrue(ForkJoinPool.commonPool().hasQueuedSubmissions());
   }
 
   @Test
