@@ -12,7 +12,6 @@ import { HeldLock, type Lock } from "./lock.js";
 import { Nodes } from "./nodes.js";
 import {
   type ClientOptions,
-  callbacksOf,
   checkClientOptions,
   checkDuration,
   checkLockOptions,
@@ -56,7 +55,7 @@ export class Client implements AsyncDisposable {
       throw new TypeError("all URLs must have the same database");
     }
     const retryTimeoutMs = checkDuration("retryTimeoutMs", options.retryTimeoutMs ?? 10_000, 0);
-    this.#nodes = new Nodes(endpoints, retryTimeoutMs, callbacksOf(options), options.preferLeader);
+    this.#nodes = new Nodes(endpoints, retryTimeoutMs, options, options.preferLeader);
     this.#watcher = new Watcher(this.#nodes);
     this.#waits = new Waits(this.#nodes, this.#watcher);
     this.#cleanups = new Cleanups(this.#nodes, () => this.#waits.close());

@@ -1,11 +1,9 @@
-/** Report failures that the client handles by itself, and likely mistakes of the application. */
+/** Report failures that the client handles by itself. */
 
 import { isConnectionLimit, messageOf, ServerError } from "./errors.js";
 import { now } from "./time.js";
 
 const INTERVAL_MS = 10_000;
-const WARNED_MAX = 100;
-const warned = new Set<string>();
 
 /** `console`, pino and winston all fit. */
 export interface Logger {
@@ -33,13 +31,6 @@ export class Warning {
       .then(() => this.logger?.warn(`resplock: ${what}: ${redact(failure)}${more}`))
       .catch(() => {});
   }
-}
-
-/** Emit a process warning, unless this one or too many others have been emitted. */
-export function warnOnce(message: string): void {
-  if (warned.has(message) || warned.size >= WARNED_MAX) return;
-  warned.add(message);
-  process.emitWarning(message, "ResplockWarning");
 }
 
 /** A server can quote a command that it rejects, including its password. */

@@ -3,7 +3,7 @@
 import { hostname } from "node:os";
 import { basename } from "node:path";
 import type { ConnectionOptions } from "node:tls";
-import { type Logger, warnOnce } from "./log.js";
+import type { Logger } from "./log.js";
 import type { Command } from "./resp.js";
 
 export interface Credentials {
@@ -137,65 +137,27 @@ function defaultName(): string {
   return `${basename(process.argv[1] ?? process.argv0)}@${hostname()}`;
 }
 
-/** Options of other clients that would be unsafe to ignore, and what to use instead. */
-type Foreign = [names: RegExp, advice: string][];
+export function checkClientOptions(options: ClientOptions): void {
+  checkOptions(options, CLIENT_OPTIONS);
+  if (options.credentials && typeof options.credentials !== "function") {
+    throw new TypeError('the option "credentials" must be a function that returns the login');
+  }
+  if (options.logger && typeof options.logger.warn !== "function") {
+    throw new TypeError('the option "logger" must be an object with a warn method');
+  }
+}
 
-const NAMESPACE: Foreign = [
-  [/^(db|database)$/i, "put the database in the URL, as in redis://HOST:PORT/3"],
-  [/^((key_?)?prefix|namespace)$/i, "put the prefix in the lock's name"],
-];
-const FOREIGN_CLIENT_OPTIONS: Foreign = [
-  ...NAMESPACE,
-  [
-    /^(urls?|host(name)?|port|path|socket|natMap|nodeAddressMap|rootNodes|sentinel.*|redisOptions|defaults)$/i,
-    "list the nodes as URLs in the first argument",
-  ],
-  [
-    /^(user(name)?|password|auth_pass|credentialsProvider)$/i,
-    'put the login in the URL, or use the option "credentials"',
-  ],
-  [/^ssl$/i, "use rediss:// URLs"],
-];
-const FOREIGN_LOCK_OPTIONS: Foreign = [
-  ...NAMESPACE,
-  [/^(at_?least|min_?hold|lockAtLeastFor)_?(ms)?$/i, 'use "atLeastMs"'],
-  [/^(lock_?)?delay_?(ms)?$/i, 'use "delayMs"'],
-];
+export const checkLockOptions = (options: LockOptions): void => checkOptions(options, LOCK_OPTIONS);
 
-export const checkClientOptions = (options: ClientOptions): void =>
-  checkOptions(options, CLIENT_OPTIONS, FOREIGN_CLIENT_OPTIONS);
-export const checkLockOptions = (options: LockOptions): void =>
-  checkOptions(options, LOCK_OPTIONS, FOREIGN_LOCK_OPTIONS);
-
-/**
- * Throw unless `options` is an object without foreign options. Other unknown keys get a warning. They may be
- * misspelled, but are no error: TypeScript lets a caller pass an object that has further properties.
- */
-export function checkOptions<T extends object>(
-  options: T,
-  known: Record<keyof T, true>,
-  foreign: Foreign = [],
-): void {
+/** Throw unless `options` is an object without unknown keys. The compiler checks that only for a literal. */
+export function checkOptions<T extends object>(options: T, known: Record<keyof T, true>): void {
   if (typeof options !== "object" || options === null) {
     throw new TypeError(`the options must be an object, but their type is ${typeof options}`);
   }
   for (const name of Object.keys(options)) {
-    if (Object.hasOwn(known, name) || options[name as keyof T] === undefined) continue;
-    const advice = foreign.find(([names]) => names.test(name))?.[1];
-    if (advice) throw new TypeError(`the option "${name}" is not supported; ${advice}`);
-    warnOnce(`ignoring the unknown option "${name}"; the options are ${Object.keys(known).join(", ")}`);
+    if (Object.hasOwn(known, name)) continue;
+    throw new TypeError(`unknown option "${name}"; the options are ${Object.keys(known).join(", ")}`);
   }
-}
-
-/** Return the callbacks. A configuration object may have an unrelated `logger`. */
-export function callbacksOf({ credentials, logger }: ClientOptions): Callbacks {
-  const callbacks: Callbacks = {};
-  if (typeof credentials === "function") callbacks.credentials = credentials;
-  else if (credentials)
-    throw new TypeError('the option "credentials" must be a function that returns the login');
-  if (typeof logger?.warn === "function") callbacks.logger = logger;
-  else if (logger) warnOnce('ignoring the option "logger", which must have a warn method');
-  return callbacks;
 }
 
 export function checkDuration(option: string, value: number, min: number): number {

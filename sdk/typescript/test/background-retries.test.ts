@@ -122,14 +122,12 @@ test("callback that hung before an outage does not delay its retries", { timeout
 
 test("retried release cannot match a later hold", { timeout: 30_000 }, async (t) => {
   const { node, client } = await setUp(t, { retryTimeoutMs: 0 });
-  t.mock.method(process, "emitWarning", () => {});
   t.after(() => client.close());
   node.script("LOCK.RELEASE", NO_QUORUM);
   const first = await client.acquire("a", LONG);
   await assert.rejects(first.release(), UNAVAILABLE);
-  // The fake node gives every hold the same token. No option sets the owner.
-  const options = { ...LONG, owner: first.owner };
-  const later = [await client.acquire("a", options), await new Client(node.url).acquire("a", options)];
+  // The fake node gives every hold the same token.
+  const later = [await client.acquire("a", LONG), await new Client(node.url).acquire("a", LONG)];
   node.script("LOCK.RELEASE", OK);
   const [, , retried] = await node.received("LOCK.RELEASE", node.commands("LOCK.RELEASE").length + 1);
   await Promise.all(later.map((lock) => lock.release()));

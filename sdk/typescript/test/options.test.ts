@@ -3,6 +3,7 @@ import { hostname } from "node:os";
 import { test } from "node:test";
 import { Client } from "../src/index.js";
 import { parseEndpoint } from "../src/options.js";
+import { startServer } from "../src/testing.js";
 import { setUp } from "./fake-node.js";
 
 test("URL gives the address, the decoded credentials and the database", () => {
@@ -69,22 +70,28 @@ test("invalid lock options are rejected before connecting", async () => {
   await assert.rejects(client.acquire(undefined as never), /TypeError: .*name/);
 });
 
-test("unknown options are ignored, with one warning each", async (t) => {
-  const warn = t.mock.method(process, "emitWarning", () => {});
-  const { node, client } = await setUp(t, { region: "secret", db: undefined, logger: true } as never);
-  const job = { name: "a", ttlMs: 50_000 };
-  await client.withLock(job.name, job, () => {});
-  await (await client.tryAcquire(job.name, job))?.release();
-  assert.deepEqual(
-    node.commands("LOCK.ACQUIRE").map((each) => each[4]),
-    ["50000", "50000"],
+test("every unknown option is rejected, whatever its value", async (t) => {
+  const { node, client } = await setUp(t);
+  for (const options of [{ wait: 0 }, { ttl: 5_000 }, { ttl: undefined }, { toString: 1 }] as never[]) {
+    const [name] = Object.keys(options);
+    const error = RegExp(`TypeError: unknown option "${name}"`);
+    await assert.rejects(client.acquire("a", options), RegExp(`${error.source}.*ttlMs, waitMs`));
+    await assert.rejects(client.tryAcquire("a", options), error);
+    await assert.rejects(
+      client.withLock("a", options, () => {}),
+      error,
+    );
+    await assert.rejects(startServer(options), error);
+    assert.throws(() => new Client(node.url, options), error);
+  }
+  assert.deepEqual(node.commands(""), []);
+});
+
+test("logger without a warn method is rejected", () => {
+  assert.throws(
+    () => new Client("redis://locks", { logger: console.warn as never }),
+    /TypeError: .*"logger"/,
   );
-  const warnings = warn.mock.calls.map((call) => `${call.arguments[0]}`);
-  assert.deepEqual(
-    warnings.map((text) => text.split('"')[1]),
-    ["region", "logger", "name"],
-  );
-  assert.doesNotMatch(warnings.join(), /secret/);
 });
 
 test("options that would be unsafe to ignore are rejected", async (t) => {
