@@ -2,7 +2,7 @@
 
 import { ChildProcess } from "node:child_process";
 import { Socket } from "node:net";
-import { Readable } from "node:stream";
+import { Duplex, isReadable, Readable } from "node:stream";
 import { types } from "node:util";
 import { Worker } from "node:worker_threads";
 import { Acquisition } from "./acquisition.js";
@@ -23,6 +23,10 @@ import { Waits } from "./waits.js";
 import { Watcher } from "./watcher.js";
 
 type Work<T> = (lock: Lock) => T | PromiseLike<T>;
+
+const UNFINISHED =
+  "the work of withLock returned a running Worker or ChildProcess, a generator or an unread stream, which would " +
+  'run without the lock; await its "exit" event or consume it inside the work, or use acquire';
 
 /**
  * Disconnects a client that is garbage collected without `close`. Each call, held lock and pending
@@ -66,9 +70,9 @@ export class Client implements AsyncDisposable {
    * Acquire the lock, run `work`, release the lock, and return the result of `work`.
    *
    * Throws like `acquire`, and throws `LockLostError` if the lock was lost before `work` returned.
-   * After a cancellation, the lock is renewed until `work` returns. If `work` returns a running `Worker` or
-   * `ChildProcess`, the lock is held until that exits. A generator or a stream would run after the release, so it
-   * causes a `TypeError`.
+   * After a cancellation, the lock is renewed until `work` returns. If its result is a running `Worker` or
+   * `ChildProcess`, a generator or an unread stream, this releases the lock, leaves the result intact, and throws
+   * `TypeError`.
    */
   withLock<T>(name: string, work: Work<T>): Promise<T>;
   withLock<T>(name: string, options: LockOptions, work: Work<T>): Promise<T>;
@@ -80,7 +84,7 @@ export class Client implements AsyncDisposable {
     try {
       lock.throwIfStopped();
       result = await work(lock);
-      await rejectLazy(result);
+      if (isUnfinished(result) && lock.isHeld) throw new TypeError(UNFINISHED);
     } catch (error) {
       // The loss is probably why the work failed. Any other failure to release matters less.
       await lock.release().catch((failure) => {
@@ -92,14 +96,7 @@ export class Client implements AsyncDisposable {
     } finally {
       stopListening?.();
     }
-    if (isRunning(result) && lock.isHeld) {
-      // Waiting here would deadlock a caller that the result depends on.
-      this.#unscoped.add(lock);
-      // Before the application's listeners, which may acquire the lock again.
-      result.prependOnceListener("exit", () => lock.release().catch(() => {}));
-    } else {
-      await lock.release();
-    }
+    await lock.release();
     return result;
   }
 
@@ -182,24 +179,21 @@ export class Client implements AsyncDisposable {
   }
 }
 
-function isRunning(result: unknown): result is NodeJS.EventEmitter {
+/** Return whether a result is still running, or has code that would run only when it is consumed. */
+function isUnfinished(result: unknown): boolean {
+  if (typeof result !== "object" || result === null) return false;
   if (result instanceof Worker) return result.threadId > 0;
-  // A process that failed to start has no PID, and never emits "exit".
-  return result instanceof ChildProcess && !!result.pid && (result.exitCode ?? result.signalCode) === null;
-}
-
-/** End a result whose code would run only when it is consumed, and throw. */
-async function rejectLazy(result: unknown): Promise<void> {
-  if (typeof result !== "object" || result === null) return;
-  const tag = (result as Partial<Promise<unknown>>)[Symbol.toStringTag];
-  if (types.isGeneratorObject(result) || tag === "Iterator Helper")
-    await (result as Generator).return(undefined);
-  else if (result instanceof Readable && result.readable && !(result instanceof Socket)) result.destroy();
-  else if (tag === "ReadableStream") await (result as ReadableStream).cancel().catch(() => {});
-  else return;
-  throw new TypeError(
-    "the work of withLock returned a generator or a stream, which would run without the lock; consume it inside the work, or use acquire",
-  );
+  // A process that failed to start has no PID.
+  if (result instanceof ChildProcess) return !!result.pid && (result.exitCode ?? result.signalCode) === null;
+  if (result instanceof Readable) {
+    // Methods such as `end` return their stream, which then has a consumer or all of its input.
+    const hasAllInput = result instanceof Duplex && result.writableEnded;
+    return result.readable && result.readableFlowing === null && !hasAllInput && !(result instanceof Socket);
+  }
+  const tag = Reflect.get(result, Symbol.toStringTag);
+  const stream = result as ReadableStream;
+  if (tag === "ReadableStream") return !stream.locked && isReadable(stream) !== false;
+  return types.isGeneratorObject(result) || tag === "Iterator Helper";
 }
 
 /** Stop `target` when the signal is aborted. Return a function that removes the listener. */

@@ -1,14 +1,20 @@
 /** Application code that fails, fakes timers, or forgets to close its client. */
 
 import assert from "node:assert/strict";
-import { spawn } from "node:child_process";
+import { execFileSync, spawn } from "node:child_process";
 import { once } from "node:events";
-import { Readable } from "node:stream";
+import { closeSync, mkdtempDisposableSync, openSync, stat } from "node:fs";
+import { open } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { PassThrough, Readable } from "node:stream";
+import { buffer } from "node:stream/consumers";
 import { test } from "node:test";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
 import { Worker } from "node:worker_threads";
+import { createGzip, gunzipSync } from "node:zlib";
 import { Client, ServerError, type UnavailableError } from "../src/index.js";
 import { Warning } from "../src/log.js";
 import { FakeNode, GRANTED, hangUp, RENEWED, rejection, setUp, skewClock } from "./fake-node.js";
@@ -142,57 +148,118 @@ test("spy on one lock's prototype sees every kind of release", async (t) => {
   assert.deepEqual(Object.keys(first), ["name", "owner", "token", "slot"]);
 });
 
-test("lazy result is rejected before it runs", async (t) => {
+test("lazy result is rejected before it runs, and stays usable", async (t) => {
   const { node, client } = await setUp(t);
   let runs = 0;
   function* rows() {
-    yield ++runs;
+    runs++;
+    yield "row";
   }
   async function* asyncRows() {
-    yield ++runs;
+    yield* rows();
   }
-  const lazy: (() => unknown)[] = [
-    rows,
-    asyncRows,
-    () => Readable.from(asyncRows()),
-    () => new ReadableStream({ pull: () => void runs++ }, { highWaterMark: 0 }),
+  const results: (Iterable<unknown> | AsyncIterable<unknown>)[] = [
+    rows(),
+    asyncRows(),
+    rows().map(String),
+    Readable.from(asyncRows()),
+    ReadableStream.from(asyncRows()),
   ];
-  for (const work of lazy) await assert.rejects(client.withLock("a", work), /TypeError: .*without the lock/);
-  assert.deepEqual([runs, node.commands("LOCK.RELEASE").length], [0, lazy.length]);
+  for (const result of results) {
+    await assert.rejects(
+      client.withLock("a", () => result),
+      /TypeError: .*without the lock/,
+    );
+  }
+  assert.deepEqual([runs, node.commands("LOCK.RELEASE").length], [0, results.length]);
+  for (const result of results) assert.deepEqual(await Readable.from(result).toArray(), ["row"]);
   assert.deepEqual([...(await client.withLock("a", () => [1].values()))], [1]);
 });
 
-test("lock is held until a returned worker exits", async (t) => {
+test("stream that is flowing or has ended is returned intact", async (t) => {
+  const { client } = await setUp(t);
+  const [piped, unread] = [createGzip(), createGzip()];
+  const file = buffer(piped.pipe(new PassThrough()));
+  await client.withLock("a", () => piped.end("report"));
+  assert.equal(`${gunzipSync(await file)}`, "report");
+  await client.withLock("a", () => unread.end("report"));
+  assert.equal(`${gunzipSync(await buffer(unread))}`, "report");
+
+  const [flowing, paused] = [new PassThrough().resume(), new PassThrough().resume().pause()];
+  const [locked, closed] = [new ReadableStream(), new ReadableStream({ start: (source) => source.close() })];
+  locked.getReader();
+  for (const stream of [flowing, paused, locked, closed, unread]) {
+    assert.equal(await client.withLock("a", () => stream), stream);
+  }
+  assert.ok(flowing.readable && paused.readable);
+});
+
+test("running worker is rejected, and keeps running", async (t) => {
   const { node, client } = await setUp(t);
-  const program = 'require("node:worker_threads").parentPort.once("message", () => {})';
-  const worker = await client.withLock("a", () => new Worker(program, { eval: true }));
+  const program = 'require("node:worker_threads").parentPort.once("message", () => process.exit(7))';
+  const worker = new Worker(program, { eval: true });
   t.after(() => worker.terminate());
-  assert.deepEqual(node.commands("LOCK.RELEASE"), []);
+  await assert.rejects(
+    client.withLock("a", () => worker),
+    /TypeError: .*Worker.*"exit"/,
+  );
+  assert.equal(node.commands("LOCK.RELEASE").length, 1);
   worker.postMessage("exit");
-  await node.received("LOCK.RELEASE");
+  assert.deepEqual(await once(worker, "exit"), [7]);
+  assert.equal(await client.withLock("a", () => worker), worker);
 });
 
-test("lock is held until a returned child process exits", async (t) => {
+test("running child process is rejected, and keeps running", async (t) => {
   const { node, client } = await setUp(t);
-  const child = await client.withLock("a", () => spawn("sleep", ["60"]));
+  const child = spawn("cat");
   t.after(() => child.kill());
-  assert.deepEqual(node.commands("LOCK.RELEASE"), []);
-  child.kill();
-  await node.received("LOCK.RELEASE");
-  await client.withLock("a", () => child);
+  await assert.rejects(
+    client.withLock("a", () => child),
+    /TypeError: .*ChildProcess.*"exit"/,
+  );
+  // The release does not wait for the child, whose exit listener may call process.exit.
+  assert.equal(node.commands("LOCK.RELEASE").length, 1);
+  child.stdin.end();
+  assert.deepEqual(await once(child, "exit"), [0, null]);
+  assert.equal(await client.withLock("a", () => child), child);
   await client.withLock("a", () => spawn("/missing").on("error", () => {}));
-  assert.equal(node.commands("LOCK.RELEASE").length, 3);
 });
 
-test("release of an exited child process precedes an acquire in its exit listener", async (t) => {
+test("work that has released its lock may return anything", async (t) => {
+  const { client } = await setUp(t);
+  const stream = Readable.from([1]);
+  assert.equal(await client.withLock("a", (lock) => lock.release().then(() => stream)), stream);
+});
+
+test("release precedes an acquire that does not await it", async (t) => {
   const { node, client } = await setUp(t);
-  const next = Promise.withResolvers<void>();
-  const restart = () => next.resolve(client.withLock("a", { waitMs: 0 }, () => {}));
-  const child = await client.withLock("a", () => spawn("sleep", ["60"]).on("exit", restart));
-  child.kill();
-  await next.promise;
+  const lock = await client.acquire("a");
+  await Promise.all([lock.release(), client.withLock("a", { waitMs: 0 }, () => {})]);
   const names = node.commands("LOCK.").map(([name]) => name);
   assert.deepEqual(names, ["LOCK.ACQUIRE", "LOCK.RELEASE", "LOCK.ACQUIRE", "LOCK.RELEASE"]);
+});
+
+test("lock is awaited, renewed and released while the thread pool is full", async (t) => {
+  const { node, client } = await setUp(t);
+  const directory = mkdtempDisposableSync(join(tmpdir(), "resplock-test-"));
+  const fifo = join(directory.path, "fifo");
+  execFileSync("mkfifo", [fifo]);
+  // Opening a FIFO blocks until it has a writer.
+  const readers = Array.from({ length: Number(process.env.UV_THREADPOOL_SIZE ?? 4) }, () => open(fifo));
+  t.after(async () => {
+    const writer = openSync(fifo, "r+");
+    for (const reader of await Promise.all(readers)) await reader.close();
+    closeSync(writer);
+    directory.remove();
+  });
+  let isFull = true;
+  stat(directory.path, () => {
+    isFull = false;
+  });
+  node.script("LOCK.ACQUIRE", rejection("held"), GRANTED);
+  node.script("LOCK.RENEW", hangUp, RENEWED);
+  await client.withLock("a", { ttlMs: 6_000 }, () => node.received("LOCK.RENEW", 2));
+  assert.deepEqual([isFull, node.commands("LOCK.RELEASE").length], [true, 1]);
 });
 
 test("grant that arrives with the abort is canceled, and starts no work", async (t) => {
