@@ -117,7 +117,8 @@ COMMANDS = (
         Sets a key to a string value, which acquires the lock with that value as its owner.
 
         Setting a different value counts as a new grant, with a new fencing token that `LOCK.GET` returns.
-        Setting the same value keeps the fencing token, and only updates the expiry.
+        Setting the same value keeps the fencing token, and only updates the expiry. An expiry in the past
+        deletes the key.
 
         With NX, SET attempts to acquire the lock: it never overtakes a waiter, and it fails if the key
         exists, even with the same value. Without NX, it takes the lock from the current holder, and any

@@ -103,7 +103,7 @@ def _set_keepalive(context: ServerContext, seconds: int) -> None:
 
 def _prepare_events(_: ServerContext, text: str) -> Change:
     """Validate `notify-keyspace-events`. The value has no effect, because events are always enabled."""
-    classes = "Ag$lshzxeKEtmdn"
+    classes = "Ag$lshzxeKEtmdnocaSTIV"  # as in Redis 8.8
     if set(text) - set(classes):
         raise ValueError(f"Invalid event class character. Use '{classes}'.")
     return lambda: None

@@ -41,6 +41,8 @@ COMMANDS = """
     EVAL "redis.call('set', KEYS[1], 1, 'px', 9000) redis.call('del', KEYS[1])" 1 n
     EVAL <acquire> 1 n 9000 me; EVAL <acquire> 1 h 9000 f; EVAL <release> 3 h c n 0 9000 g PUBLISH 9000
     EVAL <acquire> 1 n 9000 me & EVAL <release> 3 n c m 0 9000 me PUBLISH 9000
+    RESTORE n 1 <s> ABSTTL; RESTORE s 1 <s> ABSTTL; RESTORE h 1 <s> ABSTTL REPLACE
+    RESTORE n 1 <h> ABSTTL; RESTORE s 1 <h> ABSTTL; RESTORE s 1 <h> ABSTTL REPLACE
     MULTI & SET n 1 & LPOP l 2 & EXEC
 """
 """Each runs on the keys of FIXTURE. `<s>` and `<h>` are the payloads of those keys."""

@@ -503,6 +503,15 @@ def large_writes_fill_memory(log: LogBuilder) -> None:
     log.send("SETRANGE x 4096 v")
 
 
+# --- changed in 0.13.0 ----------------------------------------------------------------------------
+
+
+@scenario
+def writes_expired_keys(log: LogBuilder) -> None:
+    log.send("SET x a PXAT 1")
+    log.send(ops.RestoreCollection(X, "set", (b"a",), at_ms=1))
+
+
 # --- snapshot formats -----------------------------------------------------------------------------
 
 

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 
 from msgspec.structs import astuple
 
-from resplock import limits
+from resplock import levels, limits
 from resplock.operations import (
     KEEP_TTL,
     AcquireOptions,
@@ -219,7 +219,11 @@ def set_string(model: Model, operation: SetString) -> Value:
         return Bulk(former if operation.returns_old_value else None)
     if isinstance(hold, WrongType):
         return hold
-    put(model, operation.name, operation.value, deadline_of(model, hold, operation))
+    deadline = deadline_of(model, hold, operation)
+    if 0 < deadline <= model.now and model.level >= levels.RELEASE_0_13:
+        delete(model, operation.name)
+    else:
+        put(model, operation.name, operation.value, deadline)
     if operation.returns_old_value:
         return Bulk(former)
     return Number(1) if operation.returns_count else Done()

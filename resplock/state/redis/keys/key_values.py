@@ -81,12 +81,11 @@ def new_deadline(
 
 
 def put_value(store: Store, name: LockName, value: bytes, deadline_ms: int, index: int) -> None:
-    """Set a key's value and deadline. If the deadline is in the past, the key expires immediately."""
+    """Set a key's value and deadline."""
     lock = store.locks.get(name)
     is_string = lock is not None and lock.mode < Mode.HASH
     if lock is not None and lock.holds and is_string and lock.holds[0].owner == value:
         set_deadline(store, name, lock, lock.holds[0], deadline_ms)
-        expire_if_past(store, name, deadline_ms, index)
         return
     waiter = store.queues.find_waiter((name,), value)
     if waiter is not None:  # the new owner was also waiting in the queue
@@ -106,10 +105,10 @@ def put_value(store: Store, name: LockName, value: bytes, deadline_ms: int, inde
     # Only now that the key is taken, so that the next waiter cannot be granted it first.
     if waiter is not None:
         promote(store, waiter.names, index, store.clock_ms + 1)
-    expire_if_past(store, name, deadline_ms, index)
 
 
 def expire_if_past(store: Store, name: LockName, deadline_ms: int, index: int) -> None:
+    """Expire a key that was just written. Only `LegacyRules.writes_expired_keys` needs this."""
     if is_past(store, deadline_ms):
         releases.expire_overdue(store, name, index)
 

@@ -103,6 +103,14 @@ def set_xx_creates_key(patch: Patch) -> None:
     patch.setattr(LockTable, "set_string", _set_string)
 
 
+@detected_by(
+    "unit/state/redis/data_types/test_strings.py", "test_set_with_past_expiry_only_deletes"
+)
+def set_with_past_expiry_keeps_old_value(patch: Patch) -> None:
+    """SET with an expiry in the past replies OK, but leaves the lock to its holder."""
+    edit_source(patch, strings.set_string, "elif before is not None:", "elif False:")
+
+
 @mutant_with(**STRINGS)
 def set_grants_constant_fencing_token(patch: Patch) -> None:
     """I2: SET always grants fencing token 1."""

@@ -91,7 +91,10 @@ def test_config_set_accepts_current_value_of_every_setting(
             "timeout 5 loglevel loud",
             "argument(s) must be one of the following: debug, verbose, notice, info, warning, error",
         ),
-        ("notify-keyspace-events XYZ", "Invalid event class character. Use 'Ag$lshzxeKEtmdn'."),
+        (
+            "notify-keyspace-events XYZ",
+            "Invalid event class character. Use 'Ag$lshzxeKEtmdnocaSTIV'.",
+        ),
     ],
 )
 def test_config_set_with_one_invalid_value_changes_nothing(

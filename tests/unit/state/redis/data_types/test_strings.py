@@ -589,15 +589,23 @@ def test_expiry_in_past_deletes_key(run: Strings, command: str) -> None:
     assert run.events[-2:] == [("deleted", b"me", b""), GONE]
 
 
-def test_set_with_past_pxat_is_never_visible(run: Strings) -> None:
-    for _ in range(2):
-        assert run("SET k me PXAT 1") == Done()
-        assert run("GET k") == NOTHING
-        run("SET k me")
-    assert [kind for kind, _, _ in run.events] == [
-        *("acquired", "expired", "acquired"),
-        *("renewed", "expired", "acquired"),
-    ]
+@pytest.mark.parametrize(
+    ("command", "reply"),
+    [
+        ("SET k me PXAT 1", Done()),
+        ("SET k you EXAT 1", Done()),
+        ("SET k you XX GET PXAT 1", Bulk(b"me")),
+        ("SET k you IFEQ me PXAT 1", Done()),
+    ],
+)
+def test_set_with_past_expiry_only_deletes(run: Strings, command: str, reply: object) -> None:
+    """As in Redis 8.8."""
+    run("SET k me")
+    run.table.collects_command_events = True
+    assert run(command) == reply
+    assert run("SET k you NX PXAT 1") == Done()
+    assert run("GET k") == NOTHING
+    assert run.events == [("acquired", b"me", b""), ("deleted", b"me", b""), GONE]
 
 
 def test_pxat_and_exat_use_unix_time(run: Strings) -> None:
