@@ -401,11 +401,11 @@ as soon as it has applied the event. `CONFIG GET notify-keyspace-events` returns
 
 Each event's three messages are published in the order of this table. In the values of a `__lock__` message,
 `%` and bytes outside `!` to `~` are percent-encoded (`%XX`), as in URLs. The `version` field is the fencing
-token.
+token. Only patterns that start with `__` receive events: `__keyevent@*__:expired`, but not `*:expired`.
 
-The first two channels also carry the events that Redis sends, such as `set`, `expire`, `lpush` and `del`, but
-not `new` or `keymiss`. Unlike in Redis, `del` follows every removal of a key other than its expiry, including
-LOCK.RELEASE, RENAME, MOVE and FLUSHDB.
+The first two channels also carry the events of Redis's class `A`, such as `set`, `expire`, `lpush` and `del`.
+Unlike in Redis, `del` follows every removal of a key other than its expiry, including LOCK.RELEASE, RENAME,
+MOVE and FLUSHDB.
 
 **Missed events.** Once SUBSCRIBE has returned, a subscriber receives every event for as long as its
 connection stays open. A leader change delays messages, but never loses or duplicates them. After

@@ -3,6 +3,7 @@
 Each channel or pattern gets its own confirmation, which CLIENT REPLY does not mute.
 """
 
+import re
 from collections.abc import Callable, Iterable, Sequence
 from itertools import chain
 from typing import Any
@@ -15,6 +16,9 @@ from resplock.server.clients.connection import Connection
 from resplock.server.clients.dispatch import NO_REPLY
 from resplock.server.handlers.context import Handler, ServerContext
 from resplock.server.handlers.fanout import FanoutCommand
+
+_MAY_EXPECT_EVENTS = re.compile(rb"_?[*?[\\]")
+"""Matches a pattern that has glob syntax in place of the `__` of the event channels."""
 
 
 def subscribe(context: ServerContext, connection: Connection, call: LocalCall) -> Any:
@@ -34,6 +38,9 @@ def unsubscribe(context: ServerContext, connection: Connection, call: LocalCall)
 def psubscribe(context: ServerContext, connection: Connection, call: LocalCall) -> Any:
     pubsub, patterns = context.clients.pubsub, call.values["patterns"]
     pubsub.check_limits(connection, patterns=patterns)
+    if any(map(_MAY_EXPECT_EVENTS.match, patterns)):
+        warning = "PSUBSCRIBE: keyspace and lock events reach only patterns that start with __"
+        context.clients.warn(warning, connection)
     return _confirm_each(context, connection, b"psubscribe", patterns, pubsub.subscribe_pattern)
 
 

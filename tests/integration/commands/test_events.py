@@ -121,7 +121,7 @@ class TestRedisPy:
         key = f"database-{protocol}"
         client = redis.Redis(port=server.port, protocol=protocol, db=7)
         with client, client.pubsub() as pubsub:
-            pubsub.psubscribe(f"__key*@7__:{key}", "__keyevent@7__:acquired", "*@0__:*")
+            pubsub.psubscribe(f"__key*@7__:{key}", "__keyevent@7__:acquired", "__*@0__:*")
             for _ in range(3):
                 eventually(lambda: pubsub.get_message(timeout=0.2))
             client.execute_command("LOCK.ACQUIRE", key, "me")
@@ -390,7 +390,7 @@ def test_reader_gets_all_events_of_burst_despite_stalled_subscriber(server: Serv
 def test_stalled_subscriber_is_disconnected_at_buffer_limit(own_server: ServerProcess) -> None:
     key = "k" * (limits.KEY_BYTES_MAX - 10)
     with own_server.wire() as sleeper, own_server.wire() as wire, Listener(own_server) as reader:
-        assert sleeper.call("PSUBSCRIBE", "*")[0] == b"psubscribe"
+        assert sleeper.call("PSUBSCRIBE", "__*")[0] == b"psubscribe"
         rounds = limits.PUBSUB_BUFFER_BYTES_MAX // (1_000 * 3 * limits.KEY_BYTES_MAX) + 10
         for _ in range(rounds):
             names = [f"{key}{number}" for number in range(500)]

@@ -75,7 +75,7 @@ def test_no_command_or_event_shows_forbidden_key(make_cluster):
     with ExitStack() as stack:
         listener = stack.enter_context(node.wire())
         listener.pipeline(
-            ("HELLO", 3, "AUTH", "team", "x"), ("LOCK.WATCH", "me"), ("PSUBSCRIBE", "*")
+            ("HELLO", 3, "AUTH", "team", "x"), ("LOCK.WATCH", "me"), ("PSUBSCRIBE", "*", "__*")
         )
         for line in OTHER_TEAM:
             leader.call(*line.format(SECRET).split())

@@ -27,7 +27,6 @@ from typing import NamedTuple
 import structlog
 
 from resplock import limits
-from resplock.errors import CommandError
 from resplock.keys import glob
 from resplock.operations import LockEvent, PublishedMessage
 from resplock.resp.events import (
@@ -40,7 +39,14 @@ from resplock.resp.events import (
     is_loss,
     loss_push,
 )
-from resplock.server.clients.messaging.pubsub import Outbox, PubSub, Subscriber, SubscribersByName
+from resplock.server.clients.messaging.pubsub import (
+    EVENT_PREFIX,
+    Outbox,
+    PubSub,
+    Subscriber,
+    SubscribersByName,
+    limit_error,
+)
 from resplock.types import DB_PREFIXES, LockName, key_of
 
 logger = structlog.get_logger()
@@ -50,7 +56,6 @@ _KEYEVENTS = {head.removesuffix(b":"): db for db, head in enumerate(KEYEVENT_PRE
 _LOCKS = LOCK_PREFIX.removesuffix(b":")
 _SENTINEL_PREFIX = b"+"
 """The prefix of Sentinel's leader change channels."""
-_GLOB_SPECIAL = b"*?[\\"
 _CHANNELS_PER_EVENT = 3
 """The keyspace, keyevent and `__lock__` channels."""
 _PREFIX_BYTES = len(KEYSPACE_PREFIXES[-1])
@@ -161,11 +166,11 @@ class LockEvents:
         """
         own = self._watched_owners.get(subscriber, {})
         if len(own) + len(set(owners).difference(own)) > limits.OWNERS_WATCHED_MAX:
-            raise _limit_error(f"{limits.OWNERS_WATCHED_MAX} watched owners per connection")
+            raise limit_error(f"{limits.OWNERS_WATCHED_MAX} watched owners per connection")
         if len(self._watchers) + self._watchers.count_new(owners) > (
             limits.OWNERS_WATCHED_ON_NODE_MAX
         ):
-            raise _limit_error(f"{limits.OWNERS_WATCHED_ON_NODE_MAX} watched owners per node")
+            raise limit_error(f"{limits.OWNERS_WATCHED_ON_NODE_MAX} watched owners per node")
         for owner in owners:
             if owner not in own:
                 own[owner] = None
@@ -307,16 +312,13 @@ class _Coverage(NamedTuple):
     kinds: tuple[tuple[str, int], ...]
     """(kind, database) pairs, for `__keyevent@<db>__:<kind>`."""
 
-    def __bool__(self) -> bool:
-        return any(map(len, self))
-
 
 def _coverage_of(pattern: bytes) -> _Coverage:
     """Return a superset of the events that a pattern matches."""
-    if not pattern:
-        return _Coverage((), (), ())  # the empty pattern matches only the empty channel name
-    specials = [offset for offset, byte in enumerate(pattern) if byte in _GLOB_SPECIAL]
-    literal = pattern[: specials[0]] if specials else pattern
+    if not pattern.startswith(EVENT_PREFIX):
+        return _Coverage((), (), ())
+    literals = _GLOB_SYNTAX.split(pattern)
+    literal, end = literals[0], literals[-1]
     keyspaces = [
         DB_PREFIXES[db] + prefix
         for db, head in enumerate(KEYSPACE_PREFIXES)
@@ -327,7 +329,6 @@ def _coverage_of(pattern: bytes) -> _Coverage:
     kinds = [
         (kind, db) for kind, db in _ALL_KINDS if matches(KEYEVENT_PREFIXES[db] + kind.encode())
     ]
-    end = _GLOB_SYNTAX.split(pattern)[-1]
     if end.endswith(_COMMAND_SUFFIXES) or any(each.endswith(end) for each in _COMMAND_SUFFIXES):
         kinds += [
             (_ANY_COMMAND, db)
@@ -390,7 +391,3 @@ def _update_counts[T](counts: Counter[T], items: Iterable[T], add: bool) -> None
         counts[item] += 1 if add else -1
         if not counts[item]:
             del counts[item]
-
-
-def _limit_error(limit: str) -> CommandError:
-    return CommandError(f"exceeded the limit of {limit}; the command was not executed", "BUSY")

@@ -7,6 +7,9 @@ together reach each subscriber in one write.
 The cluster has a single shard, so messages that the server generates also reach SSUBSCRIBE subscribers of the
 channel. As in Redis, shard subscriptions are counted separately.
 
+Unlike in Redis, events are always on, so they reach only patterns that start with `EVENT_PREFIX`. Sentinel's
+messages reach any pattern, because Lettuce follows failovers with `PSUBSCRIBE *`.
+
 The node limits the subscriptions and patterns per connection, and the distinct channels and patterns per
 node. `Connection.push` disconnects a subscriber that does not read its messages.
 """
@@ -21,6 +24,7 @@ from resplock.operations import PublishedMessage
 from resplock.resp.replies import encode
 from resplock.resp.values import Push
 
+EVENT_PREFIX = b"__"
 _STEPS_PER_PATTERN = 4
 """The cost of matching a pattern whose cost does not grow with the channel's length."""
 
@@ -148,14 +152,14 @@ class PubSub:
         total = len(own.channels) + len(set(channels).difference(own.channels)) + pattern_total
         total += len(own.shard_channels) + len(set(shard_channels).difference(own.shard_channels))
         if total > limits.SUBSCRIPTIONS_MAX:
-            raise _limit_error(f"{limits.SUBSCRIPTIONS_MAX} subscriptions per connection")
+            raise limit_error(f"{limits.SUBSCRIPTIONS_MAX} subscriptions per connection")
         if pattern_total > limits.PATTERN_SUBSCRIPTIONS_MAX:
-            raise _limit_error(f"{limits.PATTERN_SUBSCRIPTIONS_MAX} patterns per connection")
+            raise limit_error(f"{limits.PATTERN_SUBSCRIPTIONS_MAX} patterns per connection")
         new = self._channels.count_new(channels) + self._shard_channels.count_new(shard_channels)
         if len(self._channels) + len(self._shard_channels) + new > limits.CHANNELS_MAX:
-            raise _limit_error(f"{limits.CHANNELS_MAX} channels per node")
+            raise limit_error(f"{limits.CHANNELS_MAX} channels per node")
         if len(self._patterns) + self._patterns.count_new(patterns) > limits.PATTERNS_MAX:
-            raise _limit_error(f"{limits.PATTERNS_MAX} patterns per node")
+            raise limit_error(f"{limits.PATTERNS_MAX} patterns per node")
 
     def subscribe(self, subscriber: Subscriber, channel: bytes) -> int:
         """Subscribe to a channel (SUBSCRIBE), and return the client's number of non-shard subscriptions.
@@ -232,8 +236,8 @@ class PubSub:
     ) -> None:
         own.bytes += len(name)
         table.add(name, subscriber)
-        if self._observer is not None and len(table.of(name)) == 1:
-            self._notify(self._observer, table, name, has_subscribers=True)
+        if len(table.of(name)) == 1:
+            self._notify(table, name, has_subscribers=True)
 
     def _remove(
         self, table: SubscribersByName, subscriber: Subscriber, own: Subscriptions, name: bytes
@@ -242,23 +246,17 @@ class PubSub:
         table.remove(name, subscriber)
         if not own:
             del self._subscriptions[subscriber]
-        if self._observer is not None and not table.of(name):
-            self._notify(self._observer, table, name, has_subscribers=False)
+        if not table.of(name):
+            self._notify(table, name, has_subscribers=False)
 
-    def _notify(
-        self,
-        observer: SubscriptionObserver,
-        table: SubscribersByName,
-        name: bytes,
-        *,
-        has_subscribers: bool,
-    ) -> None:
-        if table is self._patterns:
-            observer.pattern_changed(name, has_subscribers)
+    def _notify(self, table: SubscribersByName, name: bytes, *, has_subscribers: bool) -> None:
+        if (observer := self._observer) is None:
             return
         # The observer treats a channel and the shard channel of the same name as one.
         other = self._channels if table is self._shard_channels else self._shard_channels
-        if not other.of(name):
+        if table is self._patterns:
+            observer.pattern_changed(name, has_subscribers)
+        elif not other.of(name):
             observer.channel_changed(name, has_subscribers)
 
     # --- publishing ------------------------------------------------------------------------------
@@ -276,7 +274,7 @@ class PubSub:
         """Add a server-generated message to an outbox, for a channel's subscribers."""
         self._add_for_channel(self._channels, b"message", outbox, channel, message)
         self._add_for_channel(self._shard_channels, b"smessage", outbox, channel, message)
-        self._add_for_patterns(outbox, channel, message)
+        self._add_for_patterns(outbox, channel, message, channel.startswith(EVENT_PREFIX))
 
     def _add_for_channel(
         self, table: SubscribersByName, kind: bytes, outbox: Outbox, channel: bytes, message: bytes
@@ -284,11 +282,12 @@ class PubSub:
         if subscribers := table.of(channel):
             outbox.add(subscribers, Push((kind, channel, message)))
 
-    def _add_for_patterns(self, outbox: Outbox, channel: bytes, message: bytes) -> None:
+    def _add_for_patterns(
+        self, outbox: Outbox, channel: bytes, text: bytes, is_event: bool
+    ) -> None:
         for pattern, matches in self._matchers.items():
-            if matches(channel):
-                push = Push((b"pmessage", pattern, channel, message))
-                outbox.add(self._patterns.of(pattern), push)
+            if matches(channel) and (not is_event or pattern.startswith(EVENT_PREFIX)):
+                outbox.add(self._patterns.of(pattern), Push((b"pmessage", pattern, channel, text)))
 
     def add_client_message(self, outbox: Outbox, message: PublishedMessage) -> None:
         """Add a client's message to an outbox. SPUBLISH reaches only SSUBSCRIBE subscribers."""
@@ -297,7 +296,7 @@ class PubSub:
             self._add_for_channel(self._shard_channels, b"smessage", outbox, channel, text)
         else:
             self._add_for_channel(self._channels, b"message", outbox, channel, text)
-            self._add_for_patterns(outbox, channel, text)
+            self._add_for_patterns(outbox, channel, text, is_event=False)
 
     def count_receivers(self, channel: bytes, is_sharded: bool) -> int:
         """Return the number of subscriptions that receive a client's message on this channel."""
@@ -435,5 +434,5 @@ def _matching(table: SubscribersByName, pattern: bytes) -> list[bytes]:
     return found
 
 
-def _limit_error(limit: str) -> CommandError:
+def limit_error(limit: str) -> CommandError:
     return CommandError(f"exceeded the limit of {limit}; the command was not executed", "BUSY")

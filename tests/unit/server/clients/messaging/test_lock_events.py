@@ -13,7 +13,7 @@ from structlog.testing import capture_logs
 from resplock import limits
 from resplock.errors import CommandError
 from resplock.keys import glob
-from resplock.operations import LockEvent
+from resplock.operations import LockEvent, PublishedMessage
 from resplock.resp.events import (
     EVENT_TYPES,
     KEYEVENT_PREFIXES,
@@ -214,7 +214,7 @@ def test_deliveries_match_naive_publisher_model(
                 said += [[b"message", channel, text]] if channel in own.channels else []
                 said += [[b"smessage", channel, text]] if channel in own.shard_channels else []
                 for pattern in own.patterns:
-                    if pattern and glob.compile(pattern)(channel):
+                    if pattern.startswith(b"__") and glob.compile(pattern)(channel):
                         said.append([b"pmessage", pattern, channel, text])
         return said
 
@@ -458,10 +458,22 @@ class TestConnections:
             "client closed: missed lock events: this node installed a snapshot"
         )
 
-    def test_notify_keyspace_events_is_reported_as_enabled(self, server: FakeServer) -> None:
+    @pytest.mark.parametrize(
+        ("pattern", "is_logged"),
+        [(b"*", True), (b"*:expired", True), (b"_?key*", True), (b"__*", False), (b"a*", False)],
+    )
+    def test_pattern_that_looks_as_if_it_matched_events_is_logged(
+        self, server: FakeServer, log: list[Any], pattern: bytes, is_logged: bool
+    ) -> None:
+        ask(server, server.connect(), b"PSUBSCRIBE", b"news*", pattern)
+        assert any("start with __" in line["event"] for line in log) is is_logged
+
+    def test_notify_keyspace_events_accepts_every_flag_of_redis(self, server: FakeServer) -> None:
         client = server.connect()
         name = b"notify-keyspace-events"
-        assert ask(server, client, b"CONFIG", b"GET", name) == [[name, b"AKE"]]
+        for flags in (b"Ag$lshzxeKEtmdnocaSTIV", b"KEoc", b""):
+            assert ask(server, client, b"CONFIG", b"SET", name, flags) == [b"OK"]
+            assert ask(server, client, b"CONFIG", b"GET", name) == [[name, b"AKE"]]
 
 
 @pytest.mark.parametrize("end", [b"set", b"*", b"s?t", b"[r-t]et", b"se[t", b"se\\t", b"*t"])
@@ -472,6 +484,26 @@ def test_pattern_gets_command_event(start: bytes, end: bytes) -> None:
     node.events.publish([event("set")])
     assert node.keeps_commands
     assert me.take() == [[b"pmessage", start + end, b"__keyevent@0__:set", b"k"]]
+
+
+@pytest.mark.parametrize("pattern", [b"*", b"*:expired", b"?_*", b"_*", b"*lock*", b"[_]_key*"])
+def test_events_reach_only_patterns_that_start_with_two_underscores(pattern: bytes) -> None:
+    node, me, other = Node(), Listener(), Listener()
+    node.pubsub.subscribe_pattern(me, pattern)
+    assert not node.keeps_commands
+    node.pubsub.subscribe_pattern(other, b"__*")
+    node.events.publish([event("set"), event("expired")])
+    assert len(other.take()) == 5
+    assert me.take() == []
+
+
+def test_star_pattern_gets_sentinel_events_and_all_messages_of_clients() -> None:
+    """Lettuce follows failovers with PSUBSCRIBE *."""
+    node, me = Node(), Listener()
+    node.pubsub.subscribe_pattern(me, b"*")
+    node.pubsub.publish(b"+switch-master", b"resplock")
+    node.events.publish([PublishedMessage(b"__keyspace@0__:k", b"hi", False)])
+    assert [each[2] for each in me.take()] == [b"+switch-master", b"__keyspace@0__:k"]
 
 
 def test_command_events_are_recorded_only_for_their_subscribers() -> None:
