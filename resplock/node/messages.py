@@ -164,6 +164,8 @@ class FanoutReply(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=7)
 
     serial: Natural
     payload: msgspec.Raw
+    gone: tuple[NodeId, ...] = ()
+    """From the leader, the members that have been silent for so long that their clients no longer count."""
 
 
 class DigestRequest(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=9):

@@ -51,8 +51,8 @@ ERROR_CODES: dict[str, ErrorCode] = {
         ),
         ErrorCode(
             "CLUSTERDOWN",
-            "There is no leader, or the node is not a member of the cluster; the message says which. The "
-            "command had no effect.",
+            "There is no leader, the node is not a member of the cluster, or a member did not respond to "
+            "PUBSUB or CLIENT LIST; the message says which. The command had no effect.",
             "Retry after a delay.",
         ),
         ErrorCode(

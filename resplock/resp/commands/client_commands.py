@@ -121,7 +121,7 @@ COMMANDS = (
         -> integer: The number of connections closed, if filters were given.
         O(N) where N is the number of connections
     """),
-    _admin(where={"ID": _IDS})("""
+    _admin(where={"ID": _IDS}, errors=("CLUSTERDOWN",))("""
         CLIENT LIST [TYPE <NORMAL | MASTER | REPLICA | SLAVE | PUBSUB>] [ID client-id [client-id ...]]
         Lists the client connections of all nodes. In a transaction, it lists only this node's connections.
         * ID (default any): Only connections with these IDs.

@@ -35,7 +35,11 @@ _command = partial(
     glossary=_GLOSSARY,
 )
 _introspection = partial(
-    command, group=Group.PUBSUB, flags=(Flag.PUBSUB, *LOADING_STALE), glossary=_GLOSSARY
+    command,
+    group=Group.PUBSUB,
+    flags=(Flag.PUBSUB, *LOADING_STALE),
+    glossary=_GLOSSARY,
+    errors=("CLUSTERDOWN",),
 )
 
 COMMANDS = (
@@ -86,7 +90,8 @@ COMMANDS = (
         PSUBSCRIBE pattern [pattern ...]
         Subscribes this connection to all channels that match glob patterns.
 
-        Each message arrives as an array: `pmessage`, the pattern, the channel and the payload.
+        Each message arrives as an array: `pmessage`, the pattern, the channel and the payload. Keyspace and
+        lock events reach only patterns that start with `__`.
         * pattern ...: The patterns to subscribe to, at most {limits.PATTERN_SUBSCRIPTIONS_MAX} per
           connection.
         -> push: One message per pattern: `psubscribe`, the pattern, and the connection's number of
@@ -123,7 +128,7 @@ COMMANDS = (
     """),
     _command(flags=())("""
         PUBSUB
-        Inspects channels and subscriptions.
+        Inspects the subscriptions of all nodes, or in a transaction only those of this node.
         Depends on subcommand.
     """),
     _introspection()("""

@@ -177,6 +177,6 @@ class _UnblockRequest:
 HANDLERS: dict[str, Handler] = {"CLIENT INFO": client_info}
 FANOUT_COMMANDS: dict[str, FanoutCommand] = {
     "CLIENT LIST": FanoutCommand(local_client_lines, client_list),
-    "CLIENT KILL": FanoutCommand(kill_for_peer, client_kill, kill_for_peer),
-    "CLIENT UNBLOCK": FanoutCommand(find_blocked, client_unblock),
+    "CLIENT KILL": FanoutCommand(kill_for_peer, client_kill, kill_for_peer, needs_all=False),
+    "CLIENT UNBLOCK": FanoutCommand(find_blocked, client_unblock, needs_all=False),
 }

@@ -1,9 +1,11 @@
 """Fan-out (scatter-gather) for commands that cover the clients of all nodes: PUBSUB and some of CLIENT.
 
 I/O layer. The receiving node sends the command to all other nodes, merges their responses with its own, and
-replies. Nodes that are down or do not respond within limits.FANOUT_TIMEOUT_MS are omitted, since their
-clients cannot do anything either. So is a node whose response fits no message. Inside a transaction, a
-command covers only the local node's clients.
+replies. Inside a transaction, a command covers only the local node's clients.
+
+Invariant: a count or list fails rather than omit a member, unless the leader reports that member as *gone*.
+portalocker's lock is a subscription, so a count that is too low grants it twice. Only the leader can tell,
+because a member that this node cannot reach may still serve its clients.
 """
 
 import asyncio
@@ -13,6 +15,7 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 import structlog
+from msgspec.structs import replace
 
 from resplock import limits
 from resplock.errors import CommandError
@@ -30,7 +33,7 @@ logger = structlog.get_logger()
 
 type LocalStep = Callable[[ServerContext, LocalCall], Any]
 """Runs a command on this node's clients on behalf of another node. The result must be msgpack-encodable."""
-type _Responses = dict[NodeId, msgspec.Raw]
+type _Responses = dict[NodeId, FanoutReply]
 _AS_USER: Final = b"AS-USER"
 """Precedes a user's name and a command in a request for `FanoutCommand.run_as`."""
 _PROBE: Final = b"FANOUT.PROBE"
@@ -46,6 +49,8 @@ class FanoutCommand(NamedTuple):
     results."""
     run_as: Callable[[ServerContext, LocalCall, bytes], Any] | None = None
     """Replaces `run_local` if the command can affect keys, and the caller's user may not write all keys."""
+    needs_all: bool = True
+    """False for a command that acts on whichever nodes it reaches, and so works without a quorum."""
 
 
 class _Probe(NamedTuple):
@@ -56,16 +61,13 @@ class _Probe(NamedTuple):
     deadline_ms: int
 
 
-class _PendingFanout:
+class _PendingFanout(NamedTuple):
     """A fan-out that is waiting for responses."""
 
-    __slots__ = ("missing", "on_complete", "responses", "timer")
-
-    def __init__(self, missing: set[NodeId], on_complete: Callable[[_Responses], None]) -> None:
-        self.missing = missing
-        self.on_complete = on_complete
-        self.responses: _Responses = {}
-        self.timer: asyncio.TimerHandle | None = None
+    missing: set[NodeId]
+    responses: _Responses
+    on_complete: Callable[[_Responses], None]
+    timer: asyncio.TimerHandle
 
 
 class Fanout:
@@ -84,33 +86,49 @@ class Fanout:
 
     def run(self, connection: Connection, call: LocalCall) -> Any:
         """Run a command on all nodes. Return the reply value, NO_REPLY or REPLIES_LATER."""
-        context, command, argv = self._context, self._commands[call.command.name], call.argv
-        merge, access = command.merge, connection.login.access
+        command, argv, access = (
+            self._commands[call.command.name],
+            call.argv,
+            connection.login.access,
+        )
         if command.run_as is not None and not access.permissions.may_write_all():
             argv = [_AS_USER, access.user.name, *argv]
         recipients = self._send(argv)
         if not recipients:
-            return merge(context, connection, call, ())
+            return self._merge(connection, call, {})
         submission = connection.start_submission()
 
-        def finish(encoded: _Responses) -> None:
-            if missing := recipients - encoded.keys():
-                logger.info(
-                    "nodes did not respond to a cluster-wide CLIENT or PUBSUB command",
-                    nodes=sorted(missing),
-                )
-            decoded = map(msgspec.msgpack.decode, encoded.values())
-            # None: the node could not parse the command, or has nothing to report.
-            responses = [response for response in decoded if response is not None]
-            connection.finish(
-                submission,
-                partial(_reply, connection, lambda: merge(context, connection, call, responses)),
-            )
+        def finish(responses: _Responses) -> None:
+            merge = partial(self._merge, connection, call, responses)
+            connection.finish(submission, partial(_reply, connection, merge))
 
         self._await_responses(recipients, finish, limits.FANOUT_TIMEOUT_MS)
         return REPLIES_LATER
 
-    async def gather(self, argv: list[bytes], timeout_ms: int) -> _Responses:
+    def _merge(self, connection: Connection, call: LocalCall, responses: _Responses) -> Any:
+        command, core = self._commands[call.command.name], self._context.engine.node.core
+        members = {member.id for member in core.configuration.voters + core.configuration.learners}
+        gone = self._gone_members() + tuple(id for each in responses.values() for id in each.gone)
+        if missing := ", ".join(sorted(members.difference([core.id], responses, gone))):
+            if command.needs_all:
+                raise CommandError(f"no response from {missing}; try again later", "CLUSTERDOWN")
+            logger.info("nodes did not respond", command=call.command.name, nodes=missing)
+        if command.needs_all and core.id not in members:
+            raise CommandError("this node is not a member of a cluster", "CLUSTERDOWN")
+        decoded = [msgspec.msgpack.decode(each.payload) for each in responses.values()]
+        # None: the node could not parse the command, or has nothing to report.
+        others = [each for each in decoded if each is not None]
+        return command.merge(self._context, connection, call, others)
+
+    def _gone_members(self) -> tuple[NodeId, ...]:
+        """On the leader, return the members that have closed their subscribers by now, unless they hang."""
+        node = self._context.engine.node
+        # A node that is cut off needs two election timeouts to notice, and a second to sweep its clients.
+        gone_ms = 2 * node.settings.election_timeout_ms + node.settings.outage_ms + 1_000
+        gone_ticks = gone_ms // node.settings.tick_ms
+        return tuple(peer.id for peer in node.core.status().peers if peer.last_active > gone_ticks)
+
+    async def gather(self, argv: list[bytes], timeout_ms: int) -> dict[NodeId, msgspec.Raw]:
         """Send a request to the other nodes' `responders`, and return the responses that arrive in time.
 
         A responder may need all of `timeout_ms`, so a probe tells a busy node from a hung or partitioned one.
@@ -128,7 +146,7 @@ class Fanout:
             delay_s = (probe.deadline_ms - now_ms()) / 1000
             loop.call_later(delay_s, self._skip_if_silent, self._serial, peer_id, probe)
         # If the caller is canceled, `done` must still accept the result.
-        return await asyncio.shield(done)
+        return {id: each.payload for id, each in (await asyncio.shield(done)).items()}
 
     def _note_probe(self, peer_id: NodeId) -> _Probe:
         """Record the probe that was just sent, and return the oldest unanswered one on the peer's link."""
@@ -150,10 +168,9 @@ class Fanout:
         self, recipients: set[NodeId], finish: Callable[[_Responses], None], timeout_ms: int
     ) -> None:
         """Call `finish` with the responses to the request that was just sent."""
-        self._pending[self._serial] = pending = _PendingFanout(set(recipients), finish)
-        pending.timer = asyncio.get_running_loop().call_later(
-            timeout_ms / 1000, self._complete, self._serial
-        )
+        loop = asyncio.get_running_loop()
+        timer = loop.call_later(timeout_ms / 1000, self._complete, self._serial)
+        self._pending[self._serial] = _PendingFanout(set(recipients), {}, finish, timer)
 
     def receive(self, peer_id: NodeId, message: FanoutMessage) -> None:
         """Handle a fan-out request or response from a peer."""
@@ -168,7 +185,7 @@ class Fanout:
         if pending is not None and peer_id in pending.missing:
             pending.missing.remove(peer_id)
             # The payload is a view of the receive buffer, which the copy does not keep alive.
-            pending.responses[peer_id] = message.payload.copy()
+            pending.responses[peer_id] = replace(message, payload=message.payload.copy())
             if not pending.missing:
                 self._complete(message.serial)
 
@@ -177,9 +194,8 @@ class Fanout:
 
     def _respond(self, peer_id: NodeId, request: FanoutRequest, response: Any) -> None:
         payload = msgspec.Raw(msgspec.msgpack.encode(response))
-        self._context.engine.peers.send_node(
-            peer_id, FanoutReply(request.serial, payload), may_drop=True
-        )
+        reply = FanoutReply(request.serial, payload, self._gone_members())
+        self._context.engine.peers.send_node(peer_id, reply, may_drop=True)
         self._context.engine.peers.flush()
 
     def _send(self, argv: list[bytes]) -> set[NodeId]:
@@ -216,7 +232,6 @@ class Fanout:
     def _complete(self, serial: int) -> None:
         """Complete a fan-out with the responses that have arrived."""
         pending = self._pending.pop(serial)
-        assert pending.timer is not None
         pending.timer.cancel()
         pending.on_complete(pending.responses)
 

@@ -34,7 +34,10 @@ class Server(Protocol):
         """The addresses of all nodes."""
 
     def do(self, what: str) -> None:
-        """Execute a program's request: `kill leader` or `restore`. A single node restarts immediately."""
+        """Execute a program's request: `kill leader`, `restore`, `pause entry` or `resume entry`.
+
+        A single node restarts immediately. The *entry* is the cluster's node at `address`.
+        """
 
     def restore(self) -> None:
         """Undo all faults."""
@@ -108,6 +111,10 @@ class ThreeNodes:
             case "kill leader":
                 self._cluster.restore()  # a failed case may not have requested this
                 self._spared_leader().kill9()
+            case "pause entry":
+                self._entry.pause()
+            case "resume entry":
+                self._entry.resume()
             case "restore":
                 self.restore()
             case _:

@@ -16,6 +16,7 @@ from redis.cluster import ClusterNode as Place
 from redis.retry import Retry
 from redis.sentinel import Sentinel
 
+from resplock import limits
 from tests.framework.cluster import ELECTION_TIMEOUT_MS, Cluster, ClusterNode, paused
 from tests.framework.fixtures import MakeCluster
 from tests.framework.waiting import DEADLINE_S, eventually, now_ms
@@ -24,6 +25,10 @@ from tests.framework.wire import ConnectionClosed, ErrorReply, Wire, by_field
 NODES = ["leader", "follower"]
 TOLERANCE_MS = 1_500
 """How much later than it should something may come on a busy machine."""
+COUNTS_AND_LISTS = [
+    *(f"PUBSUB {each} silent" for each in ("NUMSUB", "SHARDNUMSUB", "CHANNELS", "SHARDCHANNELS")),
+    *("PUBSUB NUMPAT", "CLIENT LIST"),
+]
 
 
 def node_with_role(cluster: Cluster, which: str) -> ClusterNode:
@@ -477,10 +482,48 @@ class TestClusterWideClientCommands:
             assert isinstance(waiting.receive(), ErrorReply) == (reason == "ERROR")
             assert here.call("CLIENT", "UNBLOCK", id, reason) == 0
 
-    def test_pubsub_numsub_omits_unresponsive_node(self, cluster: Cluster) -> None:
-        silent, asked = cluster.followers()[0], cluster.leader()
+    def test_counts_and_lists_fail_while_node_is_silent(self, cluster: Cluster) -> None:
+        asked, silent = cluster.followers()
         with silent.wire() as wire:
             wire.call("SUBSCRIBE", "silent")
-            assert asked.call("PUBSUB", "NUMSUB", "silent") == [b"silent", 1]
+            with paused(silent), ExitStack() as stack:
+                callers = [stack.enter_context(asked.wire()) for _ in COUNTS_AND_LISTS]
+                for caller, command in zip(callers, COUNTS_AND_LISTS, strict=True):
+                    caller.send(*command.split())
+                for caller in callers:
+                    assert re.match(f"CLUSTERDOWN .*{silent.id}", str(caller.receive()))
+                assert asked.call("CLIENT", "KILL", "ADDR", "127.0.0.1:1") == 0
+            assert asked.call_when_available("PUBSUB", "NUMSUB", "silent") == [b"silent", 1]
+
+    @pytest.mark.parametrize("which", NODES)
+    def test_count_omits_node_after_its_connection_scoped_locks_have_ended(
+        self, make_cluster: MakeCluster, which: str
+    ) -> None:
+        cluster = make_cluster().start()
+        silent = node_with_role(cluster, which)
+        others = [node for node in cluster if node is not silent]
+        with silent.wire() as subscriber, silent.wire() as holder:
+            subscriber.call("SUBSCRIBE", "silent")
+            holder.call("LOCK.ACQUIRE", "tied", "me", "TTL", 0, "ONCLOSE", "RELEASE")
             with paused(silent):
-                assert asked.call("PUBSUB", "NUMSUB", "silent") == [b"silent", 0]
+                for node in others:
+                    assert node.call_when_available("PUBSUB", "NUMSUB", "silent") == [b"silent", 0]
+                    assert node.call("EXISTS", "tied") == 0
+
+    def test_node_without_quorum_never_omits_the_others(self, make_cluster: MakeCluster) -> None:
+        """It cannot tell their crash from a partition, behind which their subscribers hold locks."""
+        cluster = make_cluster().start()
+        alone = cluster.leader()
+        for node in cluster.followers():
+            node.kill9()
+        until_ms = now_ms() + 2 * limits.NODE_GONE_MS
+
+        def has_failed_throughout() -> bool:
+            assert str(alone.call("PUBSUB", "NUMSUB", "a")).startswith("CLUSTERDOWN")
+            return now_ms() > until_ms
+
+        eventually(has_failed_throughout)
+
+    def test_node_that_has_not_joined_counts_nothing(self, make_cluster: MakeCluster) -> None:
+        outsider = make_cluster(1).start().join("n2")
+        assert re.match("CLUSTERDOWN .*not a member", outsider.call("PUBSUB", "NUMSUB", "a"))

@@ -373,6 +373,7 @@ RELEASED: list[tuple[NodeMessage | FanoutMessage, str]] = [
     (NotProposed(9), "920509"),
     (AclOutdated(9, 7), "93080907"),
     (FanoutRequest(9, [b"PUBSUB", b"NUMPAT"]), "93060992c406505542535542c4064e554d504154"),
+    (FanoutReply(9, msgspec.Raw(b"\x01")), "93070901"),
 ]
 
 

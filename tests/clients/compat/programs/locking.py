@@ -258,6 +258,24 @@ class Cases:
         ask("restore")
         return described(errors)
 
+    def outlast_pause(self, elsewhere: Callable[[], Library]) -> str:
+        me, others = self._make(), [elsewhere(), elsewhere()]
+        assert me.take("paused")
+        errors = Counter[str]()
+        ask("pause entry")
+        try:
+            for you in others:
+                try:
+                    assert not you.take("paused"), "two holders"
+                except redis.RedisError as error:
+                    errors[type(error).__name__] += 1
+        finally:
+            ask("resume entry")
+        assert not insist(lambda: others[0].take("paused"), errors), "it is still held"
+        me.release("paused")
+        assert insist(lambda: others[0].wait("paused"), errors)
+        return described(errors)
+
     def _release(self, library: Library, name: str) -> None:
         """Release the lock, unless an earlier call that raised an error has already done so."""
         if _LOOK.exists(library.key(name)) or not library.has_key:
@@ -278,6 +296,9 @@ def run(make: Callable[[], Library], elsewhere: Callable[[], Library] | None = N
     judge("takes a free lock, is refused a held one, releases it", cases.take)
     if elsewhere is not None:
         judge("the same at several nodes", Cases(elsewhere).take)
+        if RUN["nodes"] > 1:
+            name = "the holder's node pauses: no other node grants the lock"
+            judge(name, lambda: cases.outlast_pause(elsewhere))
     judge("who waits for a lock gets it", cases.wait)
     if library.expires:
         judge("a lock ends with its TTL", cases.ends)

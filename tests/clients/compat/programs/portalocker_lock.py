@@ -59,14 +59,14 @@ class Portalocker(Library):
         return self.locks[name].fence_token
 
 
-class AtAnyNode(Portalocker):
-    """Connects each new user to the next node, round-robin."""
+class AtOtherNode(Portalocker):
+    """Connects each new user to the next node, round-robin, except the first of several."""
 
-    _addresses = itertools.cycle(map(tuple, RUN["addresses"]))
+    _addresses = itertools.cycle(RUN["addresses"][1:] or RUN["addresses"])
 
     def _connect(self) -> redis.Redis:
         return redis.Redis(*next(self._addresses))
 
 
 if __name__ == "__main__":
-    run(Portalocker, AtAnyNode if RUN["way"] == "standalone" else None)
+    run(Portalocker, AtOtherNode if RUN["way"] == "standalone" else None)

@@ -144,7 +144,7 @@ async def test_loss_listener_follows_failover(
     leader, witness = cluster.leader(), cluster.followers()[0]
 
     def is_listened_for() -> bool:
-        return any(b"cmd=lock.check" in node.call("CLIENT", "LIST") for node in cluster)
+        return b"cmd=lock.check" in witness.call_when_available("CLIENT", "LIST")
 
     await asyncio.to_thread(eventually, is_listened_for)
     leader.kill9()

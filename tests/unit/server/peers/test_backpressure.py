@@ -9,6 +9,7 @@ import pytest
 
 from resplock import limits
 from resplock.node.messages import FanoutRequest
+from resplock.node.settings import NodeSettings
 from resplock.server.handlers.fanout import Fanout, FanoutCommand
 from resplock.server.peers.dialer import backoff_ms
 from resplock.server.peers.handshake import ConnectionKind
@@ -103,7 +104,8 @@ async def test_oversized_fanout_reply_leaves_link_open(monkeypatch: pytest.Monke
             one.peers, "_encode", lambda reply: msgspec.msgpack.decode(reply.payload).encode()
         )
         listing = FanoutCommand(Mock(side_effect=["a" * 1001, "b" * 1000, "c" * 999]), Mock())
-        fanout = Fanout(Mock(engine=one), {"CLIENT LIST": listing})
+        node = Mock(settings=NodeSettings(), **{"core.status.return_value.peers": ()})
+        fanout = Fanout(Mock(engine=Mock(peers=one.peers, node=node)), {"CLIENT LIST": listing})
         for serial in range(3):
             fanout.receive(two.id, FanoutRequest(serial, [b"CLIENT", b"LIST"]))
         await eventually(lambda: "c" * 999 in str(two.events))
