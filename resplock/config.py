@@ -15,9 +15,9 @@ import msgspec
 from resplock import limits
 from resplock.cluster.addresses import PEER_PORT_OFFSET, WILDCARD_HOSTS, Address, ClusterNode
 from resplock.errors import ConfigError
+from resplock.types import InitialToken
 
 OnFollower: TypeAlias = Literal["forward", "redirect"]
-InitialToken: TypeAlias = Literal["one", "clock"]
 TlsAuthClients: TypeAlias = Literal["yes", "no", "optional"]
 TlsAuthClientsUser: TypeAlias = Literal["off", "cn"]
 TlsCluster: TypeAlias = Literal["no", "optional", "yes"]
@@ -46,7 +46,7 @@ class Settings(msgspec.Struct, frozen=True, kw_only=True):
     """Whether the leader removes a member that has stopped, and that no running member has in `cluster`."""
     stop_wait: int = 0
     """How long the node keeps running after SIGTERM while the quorum needs it, in seconds."""
-    initial_token: InitialToken = "clock"
+    initial_token: InitialToken = "compact"
     """Where the fencing tokens of a new cluster start."""
     alone: bool = False
     """Whether to run as a single-node cluster even though another cluster lists this node as a member."""

@@ -2,13 +2,14 @@
 
 import sys
 from pathlib import Path
+from typing import get_args
 
 import click
 
 from resplock.cli import options
 from resplock.cli.common import parameters
 from resplock.errors import ResplockError
-from resplock.types import NodeId
+from resplock.types import InitialToken, NodeId
 
 
 @click.command(context_settings=parameters.CONTEXT)
@@ -17,8 +18,7 @@ from resplock.types import NodeId
     "--empty",
     "is_empty",
     is_flag=True,
-    help="Create a cluster without locks, instead of restoring SOURCE. Unlike those of an ordinary new "
-    "cluster, its fencing tokens exceed those of earlier clusters.",
+    help="Create a cluster without locks, instead of restoring SOURCE. Requires --initial-token.",
 )
 @click.option(
     "--data-dir",
@@ -27,6 +27,14 @@ from resplock.types import NodeId
     help="The new data directory. It must be empty or not exist.",
 )
 @options.NODE_ID
+@click.option(
+    "--initial-token",
+    type=click.Choice(get_args(InitialToken)),
+    envvar="RESPLOCK_INITIAL_TOKEN",
+    show_envvar=True,
+    help="The nodes' setting. Compact fencing tokens in SOURCE stay compact, unless this is 'clock' or "
+    "'one'. All others continue at the Unix time in microseconds.",
+)
 @click.option(
     "--accept-data-loss",
     is_flag=True,
@@ -48,6 +56,7 @@ def restore(
     is_empty: bool,
     data_dir: Path,
     node_id: str,
+    initial_token: InitialToken | None,
     accept_data_loss: bool,
     accept_clock: bool,
     reset_users: bool,
@@ -63,6 +72,11 @@ def restore(
 
     if is_empty is (source is not None):
         raise click.UsageError("Specify either SOURCE or --empty.")
+    if is_empty and initial_token is None:
+        raise click.UsageError(
+            "--empty requires --initial-token: 'clock' if a resource has seen fencing tokens with 16 digits, "
+            "and otherwise 'compact'."
+        )
     logs.configure("warning", "text")
     try:
         result = restore_into(
@@ -72,6 +86,7 @@ def restore(
             accept_loss=accept_data_loss,
             accept_clock=accept_clock,
             reset_users=reset_users,
+            allows_compact=initial_token in (None, "compact"),
         )
     except ResplockError as error:
         logs.log_fatal(str(error))

@@ -142,6 +142,8 @@ def _print_table(cluster: ClusterStatus) -> None:
         click.secho(f"\n{cluster.quorum_warning}", fg="yellow")
     if cluster.peer_port_warning:
         click.secho(f"\n{cluster.peer_port_warning}", fg="yellow")
+    if cluster.token_warning:
+        click.secho(f"\n{cluster.token_warning}", fg="yellow")
     for line in (*cluster.broken_links(), *cluster.advice()):
         click.echo(f"\n{line}")
     if cluster.divergence:

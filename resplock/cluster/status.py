@@ -177,6 +177,11 @@ class ClusterStatus:
         return next(filter(None, warnings), "")
 
     @property
+    def token_warning(self) -> str:
+        """A warning if a reinstall would lower the fencing tokens; otherwise empty. 0.12.0 reports none."""
+        return next(filter(None, (status.get("token_warning") for status in self._up)), "")
+
+    @property
     def divergence(self) -> str:
         """A description of the diverged nodes that the leader has found; empty if there are none."""
         leader = self._statuses.get(self.leader_id or "")

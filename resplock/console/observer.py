@@ -217,6 +217,7 @@ class Observer:
                 cluster.divergence,
                 cluster.upgrade,
                 cluster.handover,
+                cluster.token_warning,
                 cluster.memory_warning,
                 cluster.peer_port_warning,
             )

@@ -453,6 +453,8 @@ SNAPSHOT_ATTEMPTS_MAX = 4
 
 # --- restores ------------------------------------------------------------------------------------
 
+MICROSECOND_TOKEN_MIN: Final = 10**15
+"""Tokens that started at the Unix time in microseconds are at least this high. Compact ones are lower."""
 RESTORE_VERSION_GAP: Final = 1_000_000_000
 """A restored cluster skips at least this many fencing tokens, because the lost cluster may have issued them.
 This is about ten hours of grants.

@@ -203,6 +203,8 @@ class Store:
         """The highest fencing token issued so far."""
         self.restored_version = 0
         """Holds with fencing tokens up to this one come from a backup; 0 if there was no restore."""
+        self.has_compact_tokens = False
+        """Whether the tokens were last raised in the compact unit, which a restore then keeps."""
         self.feature_level = levels.FIRST
         """The feature level; see `levels`."""
         self.legacy = LegacyRules(levels.FIRST)

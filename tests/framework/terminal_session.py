@@ -179,8 +179,10 @@ def matches_documented(shown: list[str], printed: str) -> bool:
 
 
 def _wildcard(found: re.Match[str]) -> str:
-    """Return the pattern for a part that differs between runs. A fencing token keeps its 16 digits."""
-    return r"\d{16}" if re.fullmatch(r"\d{16}", found[0]) else r"\S+"
+    """Return the pattern for a part that differs between runs. A fencing token must stay in its unit."""
+    return next(
+        (each for each in (r"\d{16}", r"\d{11,14}") if re.fullmatch(each, found[0])), r"\S+"
+    )
 
 
 def _pattern(line: str) -> str:

@@ -96,6 +96,8 @@ COMMANDS = (
         - cluster_id (bulk string or nil): The ID of this node's cluster, or nil if it has not joined one.
         - peer_port_warning (bulk string): Why the cluster's password does not protect this node's peer port,
           or why no new node can join. Otherwise empty.
+        - token_warning (bulk string): A warning if the fencing tokens are microseconds, and this node lacks
+          `--initial-token clock`. Otherwise empty.
     """),
     _status_command("""
         RAFT.PROPOSALS

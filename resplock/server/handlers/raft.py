@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from resplock import __version__, levels
+from resplock import __version__, levels, limits
 from resplock.cluster.addresses import (
     WILDCARD_HOSTS,
     Address,
@@ -86,7 +86,15 @@ def raft_status(context: ServerContext, connection: Connection, _: LocalCall) ->
         "links": [_link_status(context, node.id) for node in view.others],
         "cluster_id": (context.peers.identity.cluster_id or None) if context.peers else None,
         "peer_port_warning": context.peer_port_warning,
+        "token_warning": _token_warning(context),
     }
+
+
+def _token_warning(context: ServerContext) -> str:
+    is_large = context.engine.node.table.last_version >= limits.MICROSECOND_TOKEN_MIN
+    if not is_large or context.settings.initial_token == "clock":
+        return ""
+    return "fencing tokens have 16 digits: give all nodes --initial-token clock, or a reinstall lowers them"
 
 
 def _link_status(context: ServerContext, id: NodeId) -> dict[str, Any]:

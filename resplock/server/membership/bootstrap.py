@@ -133,7 +133,7 @@ async def find_cluster(
     elif settings.join is not None:
         found = await join(settings.join, me, peers)
     else:
-        found = new_cluster((me,), me, clock_tokens=settings.initial_token == "clock")
+        found = new_cluster((me,), me, initial_token=settings.initial_token)
     if found.cluster_id:
         write_cluster(directory, found)
     return found
@@ -254,7 +254,7 @@ async def form(
 ) -> ClusterFile:
     """Form a cluster with all members in the --cluster list, or find their existing one."""
     source = ListSource(settings)
-    formation = Formation(me, clock_tokens=settings.initial_token == "clock")
+    formation = Formation(me, initial_token=settings.initial_token)
     reported: Obstacle | None = None
     report_due = 0.0
     while True:

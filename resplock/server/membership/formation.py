@@ -24,13 +24,9 @@ from resplock import levels
 from resplock.cluster.addresses import ClusterNode
 from resplock.raft.entries import Member
 from resplock.server.disk.file_contents import ClusterFile
-from resplock.server.peers.handshake import Hello, is_peer_down
-from resplock.types import NodeId
+from resplock.server.peers.handshake import Hello, JoinReport, is_peer_down
+from resplock.types import InitialToken, NodeId
 
-_CLOCK_SUFFIX = "-clock"
-"""Ends the ID of a cluster that was restored, or formed with `--initial-token clock`. Every member knows the
-ID before it can lead, whatever its own settings are.
-"""
 _LEVEL_PART = re.compile(r"-level([0-9]+)")
 """Follows the digest in a cluster's ID, unless one of its founders ran a release before 0.12.0."""
 
@@ -61,17 +57,18 @@ def new_cluster(
     members: tuple[Member, ...],
     me: Member,
     *,
-    clock_tokens: bool = False,
+    initial_token: InitialToken = "one",
     level: int = levels.NEWEST,
 ) -> ClusterFile:
     """Return the cluster file for a new cluster. Every member computes the same ID and member list.
 
+    initial_token: ends the ID, which every member knows before it can lead, whatever its own setting is.
     level: the highest feature level that all `members` support.
     """
     initial = tuple(sorted(members, key=lambda member: member.id))
     names = "\n".join(f"{member.id}/{member.uuid}" for member in initial)
     id = hashlib.sha256(names.encode()).hexdigest()[:32] + f"-level{level}"
-    return ClusterFile(id + (_CLOCK_SUFFIX if clock_tokens else ""), initial, me)
+    return ClusterFile(id if initial_token == "one" else f"{id}-{initial_token}", initial, me)
 
 
 def level_floor(cluster_id: str) -> int:
@@ -80,9 +77,11 @@ def level_floor(cluster_id: str) -> int:
     return max(int(found[1]) if found else 0, levels.FLOOR)
 
 
-def has_clock_tokens(cluster_id: str) -> bool:
-    """Return whether a cluster's fencing tokens started at the clock."""
-    return cluster_id.endswith(_CLOCK_SUFFIX)
+def initial_token_of(cluster_id: str) -> InitialToken:
+    """Return where a cluster's fencing tokens started. A revival may have changed their unit since."""
+    if cluster_id.endswith("-compact"):
+        return "compact"
+    return "clock" if cluster_id.endswith("-clock") else "one"
 
 
 class Formation:
@@ -93,9 +92,9 @@ class Formation:
     same empty directories, all of them were empty between those rounds.
     """
 
-    def __init__(self, me: Member, *, clock_tokens: bool = False) -> None:
+    def __init__(self, me: Member, *, initial_token: InitialToken = "one") -> None:
         self._me = me
-        self._clock_tokens = clock_tokens
+        self._initial_token = initial_token
         self._previous: ClusterFile | Obstacle | None = None
         """What the previous round suggested."""
 
@@ -103,7 +102,7 @@ class Formation:
         self, configured: tuple[ClusterNode, ...], replies: Replies
     ) -> ClusterFile | Obstacle | None:
         """Return this node's cluster, or the reason to keep waiting, or None to probe again immediately."""
-        found = decide(configured, self._me, replies, clock_tokens=self._clock_tokens)
+        found = decide(configured, self._me, replies, initial_token=self._initial_token)
         previous, self._previous = self._previous, found
         # Only a new cluster needs a second round, not one that already exists.
         exists = any(isinstance(reply, Hello) and reply.cluster_id for reply in replies.values())
@@ -111,7 +110,11 @@ class Formation:
 
 
 def decide(
-    configured: tuple[ClusterNode, ...], me: Member, replies: Replies, *, clock_tokens: bool = False
+    configured: tuple[ClusterNode, ...],
+    me: Member,
+    replies: Replies,
+    *,
+    initial_token: InitialToken = "one",
 ) -> ClusterFile | Obstacle:
     """Return the cluster that one round of probes suggests, or the reason to keep waiting.
 
@@ -140,7 +143,7 @@ def decide(
         assert isinstance(reply, Hello)
         if reply.cluster_id:
             in_cluster.append(reply)
-        elif problem := _mismatch(node, configured, reply, clock_tokens):
+        elif problem := _mismatch(node, configured, reply, initial_token):
             problems.append(problem)
         else:
             members.append(msgspec.structs.replace(listed_member(node), uuid=reply.server.uuid))
@@ -150,7 +153,7 @@ def decide(
         return combine(problems)
     supported = [reply.level for reply in replies.values() if isinstance(reply, Hello)]
     level = min([levels.NEWEST, *supported])
-    return new_cluster(tuple(members), me, clock_tokens=clock_tokens, level=level)
+    return new_cluster(tuple(members), me, initial_token=initial_token, level=level)
 
 
 def _existing_cluster(
@@ -202,7 +205,10 @@ def probe_problem(node: ClusterNode, reply: Hello | str, start_advice: str) -> O
 
 
 def _mismatch(
-    node: ClusterNode, configured: tuple[ClusterNode, ...], reply: Hello, clock_tokens: bool
+    node: ClusterNode,
+    configured: tuple[ClusterNode, ...],
+    reply: Hello,
+    initial_token: InitialToken,
 ) -> Obstacle | None:
     """Return why a server without a cluster cannot be the listed member, or None if it can."""
     if reply.level < levels.FLOOR:
@@ -225,11 +231,12 @@ def _mismatch(
             f"where it lists {only_theirs or 'nothing'}",
             SAME_LIST_ADVICE,
         )
-    if clock_tokens != (reply.join is not None and reply.join.clock_tokens):
-        own, other = ("clock", "one") if clock_tokens else ("one", "clock")
+    report = reply.join or JoinReport()
+    other = "compact" if report.compact_tokens else "clock" if report.clock_tokens else "one"
+    if other != initial_token:
         return Obstacle(
-            f"{node.id} has --initial-token {other}, and this node has {own}",
-            "restart the nodes that have 'one' with --initial-token clock",
+            f"{node.id} has --initial-token {other}, and this node has {initial_token}",
+            "give all nodes the same --initial-token; 'clock' gives the highest fencing tokens",
         )
     return None
 

@@ -59,7 +59,7 @@ class Membership:
             self._provenance.set_verified,
             RivalCheck(engine.node, self._provenance.set_rivalry, settings.ignore_cluster),
             is_enabled=settings.auto_join,
-            clock_tokens=settings.initial_token == "clock",
+            initial_token=settings.initial_token,
         )
         self.departures = Departures(settings, engine, self.auto_join)
         engine.peers.on_probe = self.departures.answer_probe

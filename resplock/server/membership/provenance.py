@@ -14,14 +14,10 @@ from pathlib import Path
 from msgspec.structs import replace
 
 from resplock.errors import StorageError
+from resplock.limits import MICROSECOND_TOKEN_MIN
 from resplock.server.disk.file_contents import ClusterFile, Origin, Provenance, Rivalry
 from resplock.server.disk.small_files import PROVENANCE
-from resplock.server.membership.formation import has_clock_tokens
-
-_RESTORED_TOKEN_MIN = 1_500_000_000_000_000
-"""Fencing tokens at or above this value identify a cluster that an earlier release has restored, because they
-start at the Unix time in microseconds. Only a cluster formed with `--initial-token clock` also reaches it.
-"""
+from resplock.server.membership.formation import initial_token_of
 
 
 class ProvenanceStore:
@@ -77,5 +73,8 @@ def _derive_origin(cluster: ClusterFile, last_token: int) -> Origin:
     """Return the origin of a server that has none stored: a new one, or one from an earlier release."""
     if len(cluster.initial) != 1:
         return Origin.FORMED if cluster.initial else Origin.JOINED
-    is_restored = last_token >= _RESTORED_TOKEN_MIN and not has_clock_tokens(cluster.cluster_id)
+    # An earlier release's restore raised the tokens to microseconds, but did not say so in the ID.
+    is_restored = (
+        last_token >= MICROSECOND_TOKEN_MIN and initial_token_of(cluster.cluster_id) == "one"
+    )
     return Origin.RESTORED if is_restored else Origin.ALONE

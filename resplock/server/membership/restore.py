@@ -37,6 +37,7 @@ from resplock.limits import (
     UNIX_OFFSET_DRIFT_MS,
     VERSION_MAX,
 )
+from resplock.node.initial_token import clock_token, in_unit
 from resplock.node.recovery import find_taint
 from resplock.node.replay import failing_commands, replay
 from resplock.raft.entries import (
@@ -73,7 +74,7 @@ from resplock.state.snapshots import TableSnapshot, restore
 from resplock.state.table import LockTable
 from resplock.state.users import Users
 from resplock.state.views.plain_data import describe_keys
-from resplock.types import Index, NodeId
+from resplock.types import Index, InitialToken, NodeId
 
 logger = structlog.get_logger()
 
@@ -104,6 +105,7 @@ def restore_into(
     accept_loss: bool = False,
     accept_clock: bool = False,
     reset_users: bool = False,
+    allows_compact: bool = True,
 ) -> RestoreSummary:
     """Create the data directory `target` for a new single-node cluster.
 
@@ -112,6 +114,7 @@ def restore_into(
     accept_loss: continue even if the source lacks acknowledged entries, or contains a skipped command.
     accept_clock: continue even if this machine's clock is behind the latest time in the source.
     reset_users: drop all ACL users.
+    allows_compact: use compact fencing tokens, not microseconds, if the source has them or is None.
 
     Raises StorageError, including when `target` is not empty.
     """
@@ -134,9 +137,8 @@ def restore_into(
             _check_clock(source, now_ms, table.now.unix_ms)
             # The clock is at most slightly behind. Use the later time, which gives the higher tokens.
             now_ms = max(now_ms, table.now.unix_ms)
-        table.mark_restored(
-            _fencing_token_floor(table.last_version, now_ms * 1000, is_clock_behind=is_clock_behind)
-        )
+        table.has_compact_tokens = allows_compact and (source is None or table.has_compact_tokens)
+        table.mark_restored(_fencing_token_floor(table, now_ms, is_clock_behind=is_clock_behind))
         # The new cluster has no upgrade to roll back.
         table.raise_level(levels.NEWEST)
         table.skipped.clear()  # their SKIP entries belong to the old log
@@ -206,18 +208,19 @@ def _staging_directory(target: Path) -> Iterator[Path]:
                 target.rmdir()
 
 
-def _fencing_token_floor(known: int, unix_us: int, *, is_clock_behind: bool = False) -> int:
+def _fencing_token_floor(table: LockTable, now_ms: int, *, is_clock_behind: bool = False) -> int:
     """Return the lower bound for the new cluster's fencing tokens.
 
-    known: the highest token in the source.
-
-    The bound is the Unix time in microseconds. A cluster issues less than one token per microsecond, so a
-    later restore, or a cluster with `--initial-token clock`, starts above all of its tokens. That holds only
-    while tokens stay behind the clock, so `RESTORE_VERSION_GAP` is added only if the source shows that this
-    clock is wrong.
+    The bound is the clock, in the state's unit. A cluster issues tokens more slowly than that rises, so a
+    later restore or reinstall starts above all of them. That holds only while tokens stay behind the clock,
+    so `RESTORE_VERSION_GAP` is added only if the source shows that this clock is wrong.
     """
-    is_plausible = unix_us > max(known, RESTORE_VERSION_GAP) and not is_clock_behind
-    return min(unix_us if is_plausible else max(known + RESTORE_VERSION_GAP, unix_us), VERSION_MAX)
+    known, now = (
+        table.last_version,
+        in_unit(clock_token(now_ms), is_compact=table.has_compact_tokens),
+    )
+    is_plausible = now > max(known, RESTORE_VERSION_GAP) and not is_clock_behind
+    return min(now if is_plausible else max(known + RESTORE_VERSION_GAP, now), VERSION_MAX)
 
 
 def _check_clock(source: Path, now_ms: int, newest_ms: int) -> None:
@@ -396,7 +399,8 @@ def _write(path: Path, node_id: NodeId, table: LockTable, meta: SnapshotMeta) ->
     try:
         directory.allow_level(table.feature_level)
         me = Member(node_id, directory.uuid)
-        write_cluster(path, new_cluster((me,), me, clock_tokens=True))
+        unit: InitialToken = "compact" if table.has_compact_tokens else "clock"
+        write_cluster(path, new_cluster((me,), me, initial_token=unit))
         PROVENANCE.write(path, Provenance(directory.uuid, Origin.RESTORED, rivalry=RESTORED))
         if len(table.users):
             UsersMarker(None, partial(USERS.write, path)).record(

@@ -555,7 +555,9 @@ def is_once_marker(name: LockName, hold: Hold, mode: Mode) -> bool:
     if mode is not Mode.EXCLUSIVE or not hold.deadline_ms or hold.metadata:
         return False
     is_renewed = hold.modified_at != hold.acquired_at
-    return is_marker(key_of(name), hold.owner, hold.version, is_renewed=is_renewed)
+    return is_marker(
+        key_of(name), hold.owner, hold.version, hold.acquired_at, is_renewed=is_renewed
+    )
 
 
 def _is_redisson_helper(name: bytes) -> bool:

@@ -101,6 +101,10 @@ class ScriptClockChunk(msgspec.Struct, frozen=True, array_like=True, tag=10):
     clock: ScriptClock
 
 
+class CompactTokensChunk(msgspec.Struct, frozen=True, array_like=True, tag=24):
+    """Present if the fencing tokens are compact."""
+
+
 class UsersChunk(msgspec.Struct, frozen=True, array_like=True, tag=20):
     """A batch of ACL users."""
 
@@ -163,6 +167,7 @@ Chunk: TypeAlias = (  # noqa: UP040 (msgspec decodes it)
     | LibrariesChunk
     | CollectionsChunk
     | ScriptClockChunk
+    | CompactTokensChunk
     | BlockedPopsChunk
     | DeliveriesChunk
     | UsersChunk

@@ -104,6 +104,7 @@ class TableDigest:
                 frozen.last_version,
                 # Omitted if 0, so that the digest matches that of older releases.
                 *([frozen.restored_version] if frozen.restored_version else []),
+                *([True] if frozen.has_compact_tokens else []),
             ],
             TITLES[ScriptClockChunk]: [frozen.script_clock],
             TITLES[UsersChunk]: [frozen.users_changed_at, *frozen.users],

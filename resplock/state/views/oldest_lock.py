@@ -151,7 +151,9 @@ def _age_ms(table: Store, name: LockName, lock: Lock, unix_ms: int) -> int:
         if (
             hold.deadline_ms
             and not _uses_lock_features(lock)
-            and is_marker(key_of(name), hold.owner, hold.version, is_renewed=is_renewed)
+            and is_marker(
+                key_of(name), hold.owner, hold.version, hold.acquired_at, is_renewed=is_renewed
+            )
         ):
             return 0
         return unix_ms - hold.acquired_at

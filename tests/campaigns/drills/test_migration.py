@@ -550,7 +550,7 @@ def test_raises_counters_on_redis_cluster(site: MigrationSite) -> None:
     site.run(f"seq 20 | REDIS=redis://127.0.0.1:{first[0]} python examples/raise_counters.py")
     counters = [int(shard.get(name)) for shard in shards for name in shard.scan_iter()]
     assert len(counters) == 20
-    assert min(counters) > 10**15
+    assert min(counters) > 10**10
 
 
 @pytest.mark.usefixtures("cutover")

@@ -78,12 +78,15 @@ def test_empty_restore_starts_above_all_earlier_tokens(make_server: MakeServer) 
     first = acquire(old, "orders", "me")
     old.terminate()
     fresh = make_server()
-    ended = run(*COMMAND, "restore", "--empty", f"--data-dir={fresh.data_dir}")
+    command = (*COMMAND, "restore", "--empty", f"--data-dir={fresh.data_dir}")
+    ended = run(*command)
+    assert (ended.status, "--empty requires --initial-token" in ended.errors) == (2, True)
+    ended = run(*command, "--initial-token=compact")
     assert (ended.status, ended.errors) == (0, "")
     assert ended.output.startswith("0 locks, up to log index 1; ")
     fresh.start()
     assert fresh.call("LOCK.GET", "orders") is None
-    assert acquire(fresh, "orders", "me") > max(first, 1_500_000_000_000_000)
+    assert first < acquire(fresh, "orders", "me") < 10**14
     assert fresh.call("HSET", "h", "f", "v") == 1, "at the newest feature level"
     for wrong in ((), ("--empty", str(old.data_dir))):
         ended = run(*COMMAND, "restore", *wrong, f"--data-dir={fresh.data_dir}")

@@ -1,7 +1,6 @@
 """--auto-join and --initial-token: scaling, lost volumes, restores and reinstalls without RAFT.ADD."""
 
 import shutil
-import time
 from collections.abc import Iterable
 from pathlib import Path
 
@@ -21,7 +20,7 @@ from tests.integration.clusters.sites import SETTINGS, Site, destroy, list_of, s
 
 pytestmark = pytest.mark.timeout(240)
 
-CLOCK_TOKEN_MIN = 1_700_000_000_000_000
+CLOCK_TOKEN_MIN = 10**10
 
 
 def restore(node: ClusterNode, backup: Path) -> ProcessResult:
@@ -39,7 +38,7 @@ def test_scales_3_5_3_5_with_password_and_tls(make_cluster: MakeCluster) -> None
     spawn(n1, n2, n3)
     site.wait_for_voters(3)
     token = site.acquire(n2, "held")
-    assert CLOCK_TOKEN_MIN < token <= time.time() * 1e6
+    assert CLOCK_TOKEN_MIN < token < 10**14
     remove = (*COMMAND, "remove", f"--port={n1.port}", "--password=secret")
     remove += ("--unlisted", "n4", "n5")
 
@@ -269,7 +268,7 @@ def test_nodes_that_disagree_on_initial_token_form_no_cluster(make_cluster: Make
     n3.settings = n1.settings
     spawn(n1, n2, n3)
     site.wait_for(n1, "forming", "n2 has --initial-token one")
-    site.wait_for(n2, "forming", "n1 has --initial-token clock")
+    site.wait_for(n2, "forming", "n1 has --initial-token compact")
 
 
 @pytest.mark.slow

@@ -171,7 +171,7 @@ def test_cluster_restarts_beside_stray_nodes(make_cluster: MakeCluster, tmp_path
 
     destroy(n3)
     flags = (f"--data-dir={n3.data_dir}", "--node-id=n3")
-    assert run(*COMMAND, "restore", "--empty", *flags).status == 0
+    assert run(*COMMAND, "restore", "--empty", "--initial-token=compact", *flags).status == 0
     n1.discard()
     n2.discard()
     n3.spawn()

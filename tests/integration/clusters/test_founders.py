@@ -34,4 +34,7 @@ def test_founders_of_two_releases_form_one_cluster_at_older_level(make_cluster, 
     older.settings = {"PYTHONPATH": str(check_out(PREVIOUS, tmp_path, "resplock"))}
     cluster.start().move_leadership("n1")
     assert level_of_first_grant(cluster) == LEVELS[PREVIOUS]
-    assert len({each["cluster_id"] for each in cluster.statuses().values()}) == 1
+    [cluster_id] = {each["cluster_id"] for each in cluster.statuses().values()}
+    assert cluster_id.endswith("-level21-clock"), "0.12.0 knows no compact tokens"
+    assert cluster["n1"].call("LOCK.ACQUIRE", "a", "me")[b"version"] > 10**15
+    assert "--initial-token clock" in cluster["n1"].status()["token_warning"]

@@ -1,7 +1,11 @@
-"""The first fencing token of a cluster that was formed with `--initial-token clock`.
+"""The first fencing token of a cluster that was formed with `--initial-token compact` or `clock`.
 
 A new cluster starts at the first feature level.
 """
+
+from datetime import UTC, datetime
+
+import pytest
 
 from resplock import levels
 from resplock.limits import CLOCK_TOKEN_MAX
@@ -59,6 +63,22 @@ def test_restart_does_not_raise_floor_again() -> None:
         server.node.token_floor = 1
         server.lead().pass_time(200)
     assert sum(isinstance(each, RaiseTokenFloor) for each in server.commands()) == 1
+
+
+@pytest.mark.parametrize(
+    ("year", "lowest", "highest"),
+    [(1970, 1, 100), (2026, 1, 100), (2028, 3 * 10**12, 4 * 10**12), (2058, 9 * 10**13, 10**14)],
+)
+def test_compact_tokens_have_at_most_14_digits(year: int, lowest: int, highest: int) -> None:
+    server, caller = Server(level=levels.FIRST), Caller()
+    server.unix_ms = int(datetime(year, 1, 2, tzinfo=UTC).timestamp()) * 1000
+    server.node.token_floor, server.node.allows_compact_tokens = 1, True
+    server.node.upgrade.floor = levels.RELEASE_0_13
+    server.node.submit(caller, [acquire("a")])
+    server.lead().pass_time(200)
+    [token] = tokens(caller)
+    assert lowest < token < highest
+    assert server.node.table.has_compact_tokens
 
 
 def test_absurd_clock_leaves_room_below_largest_token() -> None:

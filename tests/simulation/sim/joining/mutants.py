@@ -7,7 +7,7 @@ from typing import Any
 from msgspec.structs import replace
 
 from resplock.limits import RESTORE_VERSION_GAP
-from resplock.node import Node
+from resplock.node import Node, node
 from resplock.node.cluster.membership import MembershipManager
 from resplock.raft import configurations
 from resplock.raft.entries import Configuration
@@ -17,6 +17,7 @@ from resplock.server.membership.rivals import RivalCheck
 from resplock.server.membership.verification import Verification
 from resplock.server.peers import Hello
 from resplock.state.locks import acquire
+from resplock.state.table import LockTable
 from tests.simulation.sim.joining.scenario import simulate
 from tests.simulation.sim.mutants.mutation import MUTANTS, Mutation, Patch, detected_by, edit_source
 
@@ -110,9 +111,38 @@ def new_cluster_starts_tokens_at_one(patch: Patch) -> None:
 
 
 @mutant("J3")
+def compact_tokens_count_hours(patch: Patch) -> None:
+    """The compact unit rises more slowly than a cluster issues tokens, so a reinstall repeats them."""
+    patch.setattr(
+        node,
+        "in_unit",
+        lambda token, is_compact: token // 3_600_000_000 + 1 if is_compact else token,
+    )
+
+
+@detected_by(
+    "unit/server/membership/test_restore.py", "test_only_compact_source_gets_compact_tokens"
+)
+def state_stays_compact_after_microseconds(patch: Patch) -> None:
+    """The backup of a cluster that was revived in microseconds is restored as a compact cluster."""
+    edit_source(
+        patch, LockTable.raise_token_floor, " = operation.is_compact", " |= operation.is_compact"
+    )
+
+
+@detected_by(
+    "unit/server/membership/test_auto_join.py",
+    "TestRivals::test_revival_is_compact_only_if_no_microseconds_are_possible",
+)
+def revived_cluster_keeps_compact_unit(patch: Patch) -> None:
+    """Compact tokens continue below the microseconds of the ignored cluster."""
+    edit_source(patch, AutoJoin.start, "allows_compact_tokens = False", "is_reviving = True")
+
+
+@mutant("J3")
 def restore_continues_from_backup_token(patch: Patch) -> None:
     """A restored cluster repeats the tokens that were granted after the backup."""
-    patch.setattr(restore, "_fencing_token_floor", lambda known, now, **_: known)
+    patch.setattr(restore, "_fencing_token_floor", lambda table, now_ms, **_: table.last_version)
 
 
 @mutant("J3")
@@ -127,7 +157,7 @@ def restore_moves_tokens_ahead_of_clock(patch: Patch) -> None:
     patch.setattr(
         restore,
         "_fencing_token_floor",
-        lambda known, now, **_: max(known + RESTORE_VERSION_GAP, now),
+        lambda table, now_ms, **_: max(table.last_version + RESTORE_VERSION_GAP, now_ms * 1000),
     )
 
 

@@ -36,7 +36,7 @@ from resplock.server.peers.handshake import (
     hello,
 )
 from resplock.state.snapshots import restore
-from resplock.types import Index, NodeId
+from resplock.types import Index, InitialToken, NodeId
 from tests.simulation.sim.environment.world import MS, S, World
 from tests.unit.node.servers import UNIX_MS, Server, image
 
@@ -96,9 +96,8 @@ class Pod:
         """Replace the volume with a backup, like `resplock restore`."""
         self.wipe()
         table = restore(iter(chunks))
-        table.mark_restored(
-            restore_module._fencing_token_floor(table.last_version, self._unix_ms * 1000)
-        )
+        table.has_compact_tokens &= self.network.initial_token == "compact"
+        table.mark_restored(restore_module._fencing_token_floor(table, self._unix_ms))
         table.raise_level(levels.NEWEST)
         me = Member(self.id, self.me.uuid)
         # An ID without clock tokens, so that no start raises them and hides a wrong floor of the restore.
@@ -141,9 +140,9 @@ class Pod:
             self._persist_verified,
             RivalCheck(server.node, self._persist_rivalry, self.ignored_id),
             is_enabled=True,
-            clock_tokens=True,
+            initial_token=self.network.initial_token,
         )
-        self._formation = Formation(self.me, clock_tokens=True)
+        self._formation = Formation(self.me, initial_token=self.network.initial_token)
         self._advertised: tuple[Member, ...] = ()
         if self.cluster.cluster_id:
             self._enter_cluster(is_restart=True)
@@ -311,6 +310,8 @@ class PodNetwork:
         self.on_round = on_round
         """Called with a member's replies, and whether it was waiting for them to allow its links."""
         self.on_discard = on_discard
+        self.initial_token: InitialToken = "compact"
+        """The setting of the processes that start, and the restores that run, from now on."""
         self.slow_probes = 0.0
         self.cut_off: set[NodeId] = set()
         """One side of a partition."""

@@ -3,7 +3,7 @@
     python -m tests.simulation.sim.joining --seeds 300    run a campaign, starting at a random seed
     python -m tests.simulation.sim.joining 17             replay one seed, with a readable trace
 
-All nodes run with --auto-join and --initial-token clock. The main simulator starts from a formed cluster and
+All nodes run with --auto-join, and either unit of tokens. The main simulator starts from a formed cluster and
 assumes that there is only one, so this is a separate, lighter scenario. The operator is careless but follows
 the documented steps: lists reach the pods at different times, old pods survive a restore, volumes survive
 a reinstall, and a second node may be restored by mistake, or be sent RAFT.ADD too early. Meanwhile pods
@@ -18,6 +18,7 @@ from copy import deepcopy
 
 from msgspec.structs import replace
 
+from resplock.limits import MICROSECOND_TOKEN_MIN
 from resplock.node.admin_requests import AddServer, AdminRequest, RemoveServer
 from resplock.operations import Done, Granted, Result
 from resplock.raft.configurations import blocked_ids, member_ids, with_learner
@@ -78,6 +79,7 @@ class Deployment:
         self._fault_rng = self.world.rng("faults")
         self._haste_rng = self.world.rng("haste")
         self._repair_rng = self.world.rng("repair")
+        self._unit_rng = self.world.rng("unit")
         self._fault_interval = self.rng.choice((500 * MS, 1500 * MS, 4 * S))
         self._slow_probes = self.rng.choice((0.0, 0.02, 0.1))
         self._is_healed = False
@@ -452,7 +454,15 @@ class Deployment:
             grants = {name: lock.holds[0].version for name, lock in node.table.locks}
             self._backup = meta, image(node.table), grants
 
+    def _choose_unit(self, backup_token: int = 0) -> None:
+        """Set --initial-token. A new cluster needs `clock` if only the operator knows of microseconds."""
+        needs_clock = backup_token < MICROSECOND_TOKEN_MIN <= self.checker.last_token
+        is_clock = needs_clock or self._unit_rng.random() < 0.2
+        self.network.initial_token = "clock" if is_clock else "compact"
+        self._note(f"initial token {self.network.initial_token}")
+
     def _prepare_new_cluster(self, grants: dict[LockName, int], restored: Pod | None) -> None:
+        self._choose_unit(max(grants.values(), default=0))
         self._replaced_id, self._restored = self.checker.cluster_id, restored
         self.checker.expect_new_cluster(grants)
         for pod in self.pods[self._size :]:
@@ -484,6 +494,7 @@ class Deployment:
             pod.ignored_id = ""
         self._replaced_id, self._restored = earlier_id, None
         checker.expect_new_cluster({})
+        self._choose_unit()
         self._publish_list(self._size)
         yield from self._await_new_cluster("forms a cluster")
         self._size, ignored_id = len(pods), checker.cluster_id
@@ -492,6 +503,7 @@ class Deployment:
             pod.start()
         yield 2 * S
         self._note("revive")
+        self.network.initial_token = "compact"  # the ignored cluster's ID names its unit
         checker.expect_revival(earlier_id, grants)
         for pod in self.rng.choice((pods[::-1], self.rng.sample(pods, len(pods)))):
             pod.ignored_id = ignored_id

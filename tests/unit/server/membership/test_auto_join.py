@@ -23,7 +23,7 @@ from resplock.server.membership.formation import Formation, listed_member
 from resplock.server.membership.rivals import RivalCheck
 from resplock.server.peers import Hello, Identity, handshake
 from resplock.server.peers.handshake import ConnectionKind, JoinReport
-from resplock.types import NodeId
+from resplock.types import InitialToken, NodeId
 from tests.unit.node.servers import UNIX_MS, Caller, Server, acquire, member_of
 from tests.unit.server.disk.tools import opened
 
@@ -32,6 +32,8 @@ pytestmark = pytest.mark.standard
 
 LISTED = parse_cluster("n1=host-n1:1@2,n2=host-n2:1@2,n3=host-n3:1@2")
 N1, N2, N3 = map(member_of, ("n1", "n2", "n3"))
+COMPACT_TOKEN = (14 * 24 + 8) * 3600 * 100_000
+"""At UNIX_MS, which is 2027-01-15 08:00 UTC."""
 
 
 def reply(member: Member, cluster_id: str = "", **report: Any) -> Hello:
@@ -227,6 +229,42 @@ class TestRivals:
         server.pass_time(200)
         [granted] = server.do(acquire("b"))
         assert granted.version >= clock_token(UNIX_MS)
+
+    @pytest.mark.parametrize("setting", ["compact", "clock", "one"])
+    @pytest.mark.parametrize("ignored_id", ["other-compact", "other-clock", "other"])
+    @pytest.mark.parametrize("own_id", ["c-compact", "c-clock", "c"])
+    def test_revival_is_compact_only_if_no_microseconds_are_possible(
+        self, own_id: str, ignored_id: str, setting: InitialToken
+    ) -> None:
+        server = Server().lead()
+        token = self.token_after_restart(server, own_id, ignored_id, setting)
+        is_compact = (own_id, ignored_id) == ("c-compact", "other-compact") and setting != "clock"
+        assert server.node.table.has_compact_tokens == is_compact
+        assert token - (COMPACT_TOKEN if is_compact else UNIX_MS * 1000) in range(10**6)
+
+    def test_restarted_sole_voter_ignores_its_setting(self) -> None:
+        token = self.token_after_restart(Server().lead(), "c-compact", setting="clock")
+        assert token - COMPACT_TOKEN in range(10**6)
+
+    @pytest.mark.parametrize("ignored_id", ["", "other-compact"])
+    def test_compact_cluster_stays_in_microseconds_after_revival(self, ignored_id: str) -> None:
+        """Its compact floor would never be reached again, so an old copy of its disk would repeat tokens."""
+        server = Server().lead()
+        revived = self.token_after_restart(server, "c-compact", "other-clock")
+        server.unix_ms += 60_000
+        assert self.token_after_restart(server, "c-compact", ignored_id) > revived + 60 * 10**6
+        assert not server.node.table.has_compact_tokens
+
+    def token_after_restart(
+        self, server: Server, own_id: str, ignored_id: str = "", setting: InitialToken = "compact"
+    ) -> int:
+        rivals = RivalCheck(server.node, lambda _: None, ignored_id)
+        AutoJoin(
+            server.node, N1, LISTED, lambda _: None, rivals, is_enabled=False, initial_token=setting
+        ).start(own_id, server.unix_ms, was_verified=True, is_restart=True)
+        server.pass_time(200)
+        [granted] = server.do(acquire(f"lock/{server.unix_ms}"))
+        return granted.version
 
     def test_ignore_cluster_needs_auto_join(self) -> None:
         with pytest.raises(ConfigError, match="--auto-join"):

@@ -28,7 +28,7 @@ from resplock.server.membership import bootstrap
 from resplock.server.membership.formation import (
     Obstacle,
     decide,
-    has_clock_tokens,
+    initial_token_of,
     level_floor,
     new_cluster,
 )
@@ -122,15 +122,32 @@ def test_all_members_derive_same_cluster_id() -> None:
     assert found == [(CLUSTER, MEMBERS)] * 3
 
 
-@pytest.mark.parametrize("clock_tokens", [False, True])
-def test_cluster_id_names_level_that_all_founders_support(clock_tokens: bool) -> None:
+REPORTS = {
+    "one": JoinReport(),
+    "clock": JoinReport(clock_tokens=True),
+    "compact": JoinReport(clock_tokens=True, compact_tokens=True),
+}
+
+
+@pytest.mark.parametrize("own", REPORTS)
+@pytest.mark.parametrize("other", REPORTS)
+def test_founders_need_same_initial_token(own, other) -> None:
+    replies = {id: replace(hello_from(id), join=REPORTS[other]) for id in ("n2", "n3")}
+    found = decide(LISTED, ME, replies, initial_token=own)
+    if own == other:
+        assert initial_token_of(found.cluster_id) == own
+    else:
+        assert f"n2 has --initial-token {other}, and this node has {own}" in found.reason
+
+
+@pytest.mark.parametrize("initial_token", ["one", "clock"])
+def test_cluster_id_names_level_that_all_founders_support(initial_token) -> None:
     def id_with(level: int) -> str:
-        report = JoinReport(clock_tokens=clock_tokens)
+        report = REPORTS[initial_token]
         n2, n3 = (replace(hello_from(id), join=report) for id in ("n2", "n3"))
         found = decide(
-            LISTED, ME, {"n2": n2, "n3": replace(n3, level=level)}, clock_tokens=clock_tokens
+            LISTED, ME, {"n2": n2, "n3": replace(n3, level=level)}, initial_token=initial_token
         )
-        assert has_clock_tokens(found.cluster_id) == clock_tokens
         return found.cluster_id
 
     assert (
@@ -342,7 +359,7 @@ async def starting(*ids: str) -> AsyncIterator[list[Node]]:
         for node in found:
             node.member = replace(node.member, client_address=f"127.0.0.1:{node.port - 1}")
             node.peers.identity = replace(node.identity, member=node.member)
-            node.peers.on_probe = lambda _: JoinReport(clock_tokens=True)
+            node.peers.on_probe = lambda _: REPORTS["compact"]
         yield found
 
 

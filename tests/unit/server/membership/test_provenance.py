@@ -37,7 +37,8 @@ def load(
     [
         (ALONE, 5, Origin.ALONE),
         (ALONE, CLOCK_TOKEN, Origin.RESTORED),
-        (new_cluster((N1,), N1, clock_tokens=True), CLOCK_TOKEN, Origin.ALONE),
+        (new_cluster((N1,), N1, initial_token="clock"), CLOCK_TOKEN, Origin.ALONE),
+        (new_cluster((N1,), N1, initial_token="compact"), CLOCK_TOKEN, Origin.ALONE),
         (new_cluster((N1, N2), N1), 5, Origin.FORMED),
         (ClusterFile("c", (), N1), CLOCK_TOKEN, Origin.JOINED),
     ],

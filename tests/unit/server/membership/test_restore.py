@@ -16,6 +16,7 @@ from resplock.operations import Acquire, Answer, RaiseTokenFloor, SetUnixOffset,
 from resplock.raft.entries import Entry, EntryKind, SkippedRange, skip
 from resplock.server.disk import snapshot_files
 from resplock.server.disk.rocks import Rocks
+from resplock.server.disk.small_files import CLUSTER
 from resplock.server.membership import restore as restore_module
 from resplock.state import snapshots
 from resplock.state.table import LockTable
@@ -27,6 +28,8 @@ pytestmark = pytest.mark.standard
 
 
 NEWEST_MS = 1_800_000_000_000
+COMPACT = RaiseTokenFloor(10**11, is_compact=True)
+MICROSECONDS = RaiseTokenFloor((NEWEST_MS - 5_000) * 1000)
 
 
 @pytest.fixture
@@ -221,3 +224,40 @@ def test_slow_clock_adds_gap_to_restored_tokens(
 ) -> None:
     done = restore(clock_backup, monkeypatch, NEWEST_MS - 4_000)
     assert done.last_version == (NEWEST_MS - 5_000) * 1000 + RESTORE_VERSION_GAP
+
+
+@pytest.mark.parametrize(
+    ("floors", "allows_compact", "is_compact"),
+    [
+        pytest.param([COMPACT], True, True, id="compact"),
+        pytest.param([COMPACT], False, False, id="forced"),
+        pytest.param([COMPACT, MICROSECONDS], True, False, id="revived"),
+        pytest.param([MICROSECONDS], True, False, id="clock"),
+        pytest.param([RaiseTokenFloor(COMPACT.floor)], True, False, id="one, after many grants"),
+    ],
+)
+def test_only_compact_source_gets_compact_tokens(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, floors, allows_compact: bool, is_compact: bool
+) -> None:
+    source = make(tmp_path / "backup")
+    run = encode_batch([SetUnixOffset(NEWEST_MS - 5_000), *floors])
+    with opened(source) as log:
+        log.save(None, [Entry(1, 1, len(floors) + 1, EntryKind.BATCH, 5_000, run)])
+    done = restore(source, monkeypatch, NEWEST_MS, allows_compact=allows_compact)
+    assert done.last_version == (123_840_000_000 if is_compact else NEWEST_MS * 1000)
+    restored = tmp_path / f"restored-{NEWEST_MS}"
+    assert CLUSTER.read(restored).cluster_id.endswith("-compact" if is_compact else "-clock")
+    again = restore(restored, monkeypatch, NEWEST_MS + 1)
+    assert again.last_version == done.last_version + (100 if is_compact else 1000)
+
+
+def test_compact_restore_before_2027_adds_gap(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(restore_module, "unix_ms", lambda: 1_790_000_000_000)
+    first = restore_module.restore_into(tmp_path / "first", NodeId("n1"), None)
+    second = restore_module.restore_into(tmp_path / "second", NodeId("n1"), tmp_path / "first")
+    assert (first.last_version, second.last_version) == (
+        RESTORE_VERSION_GAP,
+        2 * RESTORE_VERSION_GAP,
+    )

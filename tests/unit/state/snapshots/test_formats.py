@@ -402,7 +402,7 @@ BATCH_WRITTEN = bytes.fromhex(
     "61cd7530c4057265712d319192c404686f7374c4057765622d319ccd138807c30402c3c3cd0384c293a26e320311"
     "cdea60c393139193a26e31cd0400c391a26e329509c40a006f72646572732f3432c408776f726b65722d61c40572"
     "65712d31c400947a03a62f75736572739197c40764656661756c74c2c290919491a52d40616c6c90909094000000"
-    "000093cc82cf00060a24181e4000c2"
+    "000094cc82cf00060a24181e4000c2c2"
 )
 SNAPSHOT_WRITTEN = [
     bytes.fromhex("970701cd038fcf0000018bcfe568000c97060002000001cd157c00"),
@@ -456,6 +456,14 @@ def test_snapshot_from_0_1_0_is_restored() -> None:
     restored = snapshots.restore(iter(SNAPSHOT_0_1_0))
     restored.check()
     assert image(restored) == image(table())
+
+
+def test_compact_unit_adds_one_chunk_and_survives_snapshot() -> None:
+    compact = table()
+    compact.has_compact_tokens = True
+    assert image(compact) == [SNAPSHOT_WRITTEN[0], b"\x91\x18", *SNAPSHOT_WRITTEN[1:]]
+    assert snapshots.restore(iter(image(compact))).has_compact_tokens
+    assert not snapshots.restore(iter(SNAPSHOT_WRITTEN)).has_compact_tokens
 
 
 def test_missing_trailing_fields_get_defaults() -> None:
