@@ -1,10 +1,9 @@
 """The `locked` decorator, which holds a lock during each call of a sync or async function."""
 
-import asyncio
 import copy
 import inspect
 from collections.abc import Callable, Iterator
-from contextlib import AsyncExitStack, ExitStack, contextmanager, suppress
+from contextlib import ExitStack, contextmanager
 from contextvars import ContextVar
 from functools import partial, wraps
 from types import FunctionType, MethodType
@@ -13,25 +12,14 @@ from typing import Any, cast
 from redis.exceptions import LockError
 
 from resplock.client.decorator import client_sources
-from resplock.client.decorator.deferred import (
-    RELEASE_WAIT_S,
-    ResultCheck,
-    WorkByKey,
-    has_ended,
-    layers,
-    release_finished,
-    when_done,
-)
+from resplock.client.decorator.deferred import ResultCheck, layers, release_when_done
 from resplock.client.decorator.keys import compile_key
 from resplock.client.decorator.references import is_a
 from resplock.client.lock_base import LockBase
 from resplock.client.locks import AsyncLock, AsyncLockBase, Lock, SyncLock
 from resplock.client.protocol.options import Duration, LockOptions, parse_options
-from resplock.client.runtime.async_driver import current_driver
 
 _current: ContextVar[_Call] = ContextVar("resplock.current_lock")
-_release_tasks: WorkByKey[asyncio.Task[None]] = WorkByKey()
-"""The tasks that run `_release_after`."""
 
 
 def locked[Function: Callable[..., Any]](
@@ -49,9 +37,9 @@ def locked[Function: Callable[..., Any]](
             write(order_id, version=resplock.current_lock().fencing_token)
 
     A call raises LockTimeoutError if the lock is not granted in time, and LockNotOwnedError if it is lost.
-    It raises TypeError if the key would differ between processes, or if the result is a generator, a
-    coroutine or a generator-based context manager, whose code would run after the release. If the result is
-    an unfinished future, thread or child process, the call returns it, and the lock is held until it ends.
+    It raises TypeError if the key would differ between processes, or if the result would run after the
+    release: a generator, a coroutine, a generator-based context manager, or a running thread or process.
+    If a sync function returns an unfinished `concurrent.futures.Future`, the lock is held until that is done.
     Locks are not reentrant: a nested call with the same key waits for the outer call.
 
     Below another decorator, a template uses the arguments that that decorator passes on. Above one, it uses
@@ -100,24 +88,20 @@ def locked[Function: Callable[..., Any]](
         def sync_wrapper(*args: Any, **kwargs: Any) -> Any:
             name = key_for(*args, **kwargs)
             manager = new_lock(client_sources.resolve(redis), name)
-            release_finished(name)
             with ExitStack() as scope, running(scope.enter_context(manager)) as call:
                 result = function(*args, **kwargs)
                 if results.is_running(result) and call.detach(scope):
-                    when_done(name, result, lambda: call.end(manager).__exit__(None, None, None))
+                    release_when_done(name, result, partial(call.release, manager))
                 return result
 
         async def async_wrapper(*args: Any, **kwargs: Any) -> Any:
             name = key_for(*args, **kwargs)
             manager = new_lock(await client_sources.resolve_async(redis), name)
-            await _await_releases(name)
-            async with AsyncExitStack() as scope:
-                with running(await scope.enter_async_context(manager)) as call:
+            async with manager as lock:
+                with running(lock):
                     result = await function(*args, **kwargs)
-                    if results.is_running(result) and call.detach(scope):
-                        release = _release_after(name, result, call, manager)
-                        task = current_driver().start_task(release)
-                        task.add_done_callback(_release_tasks.add(name, task, result))
+                    if results.is_running(result):
+                        await results.reject(result)
                     return result
 
         return cast("Function", wraps(function)(async_wrapper if is_async else sync_wrapper))
@@ -172,17 +156,18 @@ class _Call:
         is_original = self._pinned is self._lock or self._lock._caller is self._caller
         return cast("SyncLock | AsyncLockBase", self._lock if is_original else self._pinned)
 
-    def detach(self, scope: ExitStack | AsyncExitStack) -> bool:
+    def detach(self, scope: ExitStack) -> bool:
         """Keep `scope` from releasing the lock and return True, unless its exit has a loss to raise."""
         self.is_detached = not (isinstance(self._lock, LockBase) and self._lock.lost)
         if self.is_detached:
             scope.pop_all()
         return self.is_detached
 
-    def end(self, manager: Any) -> Any:
-        """End a detached call, and return the context manager whose exit releases its hold from here."""
+    def release(self, manager: Any) -> None:
+        """End a detached call, and release its hold, on any thread."""
         self.is_running = False
-        return self.lock() if manager is self._lock else manager
+        holder: Any = self.lock() if manager is self._lock else manager
+        holder.__exit__(None, None, None)
 
 
 @contextmanager
@@ -195,31 +180,6 @@ def _running(lock: Any, *, may_be_shared: bool) -> Iterator[_Call]:
         if not call.is_detached:
             call.is_running = False
         _current.reset(token)
-
-
-async def _await_releases(key: object) -> None:
-    """Like `release_finished`, for the async calls of this event loop."""
-    for task in _release_tasks.ended(key):
-        if task.get_loop() is asyncio.get_running_loop():
-            await asyncio.wait([task], timeout=RELEASE_WAIT_S)
-
-
-async def _release_after(key: object, work: Any, call: _Call, manager: Any) -> None:
-    """Release the lock of a detached async call when its work ends."""
-    loop, is_done = asyncio.get_running_loop(), asyncio.Event()
-
-    def wake() -> None:
-        with suppress(RuntimeError):  # the work has outlived the loop
-            loop.call_soon_threadsafe(is_done.set)
-
-    try:
-        when_done(key, work, wake)
-        await is_done.wait()
-    except asyncio.CancelledError:
-        # `asyncio.run` cancels this task, and waits for it, as soon as the program has seen the work end.
-        if not has_ended(work):
-            raise
-    await call.end(manager).__aexit__(None, None, None)
 
 
 def _is_async(function: Callable[..., Any], redis: Any) -> bool:

@@ -1,9 +1,8 @@
 """Find the work that a `locked` function leaves in its result.
 
-Work that has not started, such as a generator, is rejected. An error would not stop a future, a thread or a
-child process, so the lock is held until that ends. The call does not wait for it, because it may depend on
-the caller. An asyncio future from a sync function is rejected too, because the next call would block the loop
-that it needs.
+Only the end of a sync function's `concurrent.futures.Future` is certain, so only that keeps the lock. The
+call does not wait for it, because it may depend on the caller. All other work is rejected. Generators,
+coroutines and executor jobs are stopped first, but threads and processes belong to the application.
 
 The check is on the result, not on the function: a decorator can hide a generator function behind a plain one,
 and a decorator that consumes the generator is safe. An `async def` may also return a task that it started, or
@@ -11,13 +10,10 @@ an awaitable that has public methods, such as an ORM model.
 """
 
 import asyncio
-import atexit
 import concurrent.futures
 import contextlib
 import inspect
 import threading
-import time
-from collections import UserDict
 from collections.abc import AsyncGenerator, Callable, Coroutine, Generator, Iterator
 from functools import partial
 from types import (
@@ -28,11 +24,9 @@ from types import (
     GeneratorType,
     MethodType,
 )
-from typing import Any
-from weakref import WeakValueDictionary
+from typing import Any, NoReturn
 
 from resplock.client.decorator.references import is_a, reachable
-from resplock.client.process import PerProcess
 from resplock.client.protocol.logs import logger
 
 _RESUMABLE_FLAGS = inspect.CO_GENERATOR | inspect.CO_COROUTINE | inspect.CO_ASYNC_GENERATOR
@@ -44,12 +38,14 @@ _ADAPTERS = (map, filter, zip, enumerate, contextlib._GeneratorContextManagerBas
 _OBJECTS_MAX = 200
 _WIDTH_MAX = 50
 _LAYERS_MAX = 100
-_PROCESS_POLL_S = 0.02
-RELEASE_WAIT_S = 1.0
-"""How long to wait for a release in another thread or task."""
+_SETTERS = ("set_result", "set_exception")
 
 _GENERATOR_ADVICE = "use a with block inside the generator, or return a list"
 _COROUTINE_ADVICE = "apply locked directly to the async def, and await the result inside it"
+_FUTURE_ADVICE = "await asyncio.wrap_future(future) inside the function"
+_RUNNING_ADVICE = (
+    "wait for it inside the function, or use a with block around the call and the wait"
+)
 
 
 class ResultCheck:
@@ -63,14 +59,11 @@ class ResultCheck:
             self._bodies.discard(getattr(function, "__code__", None))
 
     def is_running(self, result: Any) -> bool:
-        """Return whether `result` is running, and so needs the lock until `when_done`.
-
-        Raises TypeError if it has code that would start later, after preventing that code from running.
-        """
+        """Return whether `result` is an unfinished future. Raises TypeError for any other unfinished work."""
         if is_a(result, concurrent.futures.Future):
             return not result.done()
         if _is_alive(result):
-            return True
+            raise self._error(f"a running {type(result).__name__}", _RUNNING_ADVICE)
         deferred = self._find(result)
         if deferred is None:
             return False
@@ -87,7 +80,21 @@ class ResultCheck:
         elif is_a(deferred, (Generator, Coroutine)):
             _stop_pool_jobs(deferred)
             deferred.close()
-        raise TypeError(f"{self._name} returned {kind}, which would run without the lock; {advice}")
+        raise self._error(kind, advice)
+
+    async def reject(self, future: concurrent.futures.Future[Any]) -> NoReturn:
+        """Stop the future of an `async def`, whose event loop may close before it could release the lock."""
+        if not future.cancel():
+            with contextlib.suppress(
+                Exception
+            ):  # without blocking the loop, which the job may need
+                await asyncio.wrap_future(future)
+        raise self._error("an unfinished future", _FUTURE_ADVICE)
+
+    def _error(self, kind: str, advice: str) -> TypeError:
+        return TypeError(
+            f"{self._name} returned {kind}, which would run without the lock; {advice}"
+        )
 
     def _find(self, result: Any) -> Any:
         """Return the unfinished generator or awaitable that `result` is or wraps, or None."""
@@ -120,89 +127,39 @@ class ResultCheck:
         return all(name.startswith("_") for name in dir(type(result)))
 
 
-class WorkByKey[Releaser]:
-    """The work for which this process holds locks, so that a call inspects only that of its own key."""
+def release_when_done(key: object, future: Any, release: Callable[[], object]) -> None:
+    """Call `release` once, in the thread that completes `future`, before the application sees its outcome.
 
-    def __init__(self) -> None:
-        self._groups: PerProcess[WeakValueDictionary[str, UserDict[Releaser, Any]]]
-        self._groups = PerProcess(WeakValueDictionary)
+    A done callback alone is too late: by then, the application may have tried the lock again, or exited.
+    """
+    unclaimed = [(future, release)]  # emptied, so that a finished future is in no reference cycle
 
-    def add(self, key: object, releaser: Releaser, work: Any) -> Callable[[Releaser], object]:
-        """Register work, and return the function that removes it. The caller must keep that function."""
-        group = self._groups.get().setdefault(repr(key), UserDict())  # a key may be unhashable
-        group[releaser] = work
-        return group.pop
-
-    def ended(self, key: object = None) -> list[Releaser]:
-        """Return the releasers of the work that has ended, for one key or for all."""
-        by_key = self._groups.get()
-        groups = list(by_key.values()) if key is None else [by_key.get(repr(key))]
-        pending = [item for group in groups if group for item in group.data.copy().items()]
-        return [releaser for releaser, work in pending if has_ended(work)]
-
-
-class _Release:
-    """The release of a lock that is held for running work. Any thread that sees the work end may run it."""
-
-    def __init__(self, key: object, work: Any, callback: Callable[[], object]) -> None:
-        self._key = key
-        self.is_done = threading.Event()
-        self._unclaimed = [callback]
-        self._remove = _pending.add(key, self, work)
-
-    def run(self) -> None:
+    def release_once(_: object = None) -> None:
         try:
-            callback = self._unclaimed.pop()
-        except IndexError:  # another thread was first
+            patched, callback = unclaimed.pop()
+        except IndexError:
             return
+        for name in _SETTERS:
+            vars(patched).pop(name, None)
         try:
             callback()
         except Exception:  # noqa: BLE001 - the call that took the lock has returned
-            logger.exception("failed to release lock %r after its work had ended", self._key)
+            logger.exception("failed to release lock %r after its work had ended", key)
+
+    def complete(setter: Callable[..., None], /, *args: Any, **options: Any) -> None:
+        try:
+            release_once()
         finally:
-            self._remove(self)
-            self.is_done.set()
+            setter(*args, **options)
 
-
-_pending: WorkByKey[_Release] = WorkByKey()
-
-
-def when_done(key: object, work: Any, callback: Callable[[], object]) -> None:
-    """Call `callback` once a future is done, or a thread or a process has ended, on any thread."""
-    release, is_thread = _Release(key, work, callback), is_a(work, threading.Thread)
-
-    def join() -> None:
-        if is_thread:
-            work.join()
-        while _is_alive(work):
-            time.sleep(_PROCESS_POLL_S)
-        release.run()
-
-    if is_a(work, concurrent.futures.Future):
-        work.add_done_callback(lambda _: release.run())
-    else:  # a child may be waiting for this process to exit, so it must not delay that
-        is_daemon = not is_thread or work.daemon
-        threading.Thread(target=join, name="resplock-join", daemon=is_daemon).start()
-
-
-def has_ended(work: Any) -> bool:
-    """Return whether a future, thread or process has ended, even if `when_done` has not noticed yet."""
-    return bool(work.done()) if is_a(work, concurrent.futures.Future) else not _is_alive(work)
-
-
-def release_finished(key: object) -> None:
-    """Release the lock for work that has ended. The application can see that end before `when_done` does."""
-    for release in _pending.ended(key):
-        release.run()
-        release.is_done.wait(RELEASE_WAIT_S)
-
-
-@atexit.register
-def _finish_releases() -> None:
-    """A program that waits for the work and then exits would otherwise leave its lock until it expires."""
-    deadline = time.monotonic() + RELEASE_WAIT_S
-    for release in _pending.ended():
-        release.is_done.wait(max(deadline - time.monotonic(), 0.0))
+    with future._condition:
+        if not future.done():
+            for name in _SETTERS:
+                setattr(future, name, partial(complete, getattr(future, name)))
+            # For a cancellation. It goes first, because another callback may wait for the same lock.
+            future._done_callbacks.insert(0, release_once)
+            return
+    release_once()
 
 
 def _is_alive(value: Any) -> bool:

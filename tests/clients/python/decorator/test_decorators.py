@@ -7,6 +7,7 @@ import functools
 import inspect
 import itertools
 import multiprocessing
+import os
 import signal
 import subprocess
 import sys
@@ -25,35 +26,23 @@ import redis.asyncio
 import resplock
 from tests.clients.python.programs import Program, maybe_await
 from tests.framework.process import ServerProcess
-from tests.framework.waiting import eventually
 from tests.framework.wire import by_field
 
-WAITS_FOR_CHILD = """
-import asyncio, multiprocessing, subprocess, sys, time
-import redis, redis.asyncio, resplock
+EXITS_AFTER_FUTURE = """
+import multiprocessing, os, sys, threading
+from concurrent.futures import Future
+import redis, resplock
 
-port, name, kind = sys.argv[1:]
+def work():
+    future = resplock.locked(redis.Redis(port=sys.argv[1]), sys.argv[2])(Future)()
+    threading.Thread(target=future.set_result, args=[None], daemon=True).start()
+    future.result()
 
-@resplock.locked(redis.Redis(port=port), name)
-def start():
-    if kind == "subprocess":
-        return subprocess.Popen(["cat"], stdin=subprocess.PIPE)
-    child = multiprocessing.get_context("spawn").Process(target=time.sleep, args=(0.1,))
-    child.start()
-    return child
-
-async def main():
-    async with redis.asyncio.Redis(port=port) as client:
-        @resplock.locked(client, name)
-        async def start():
-            return await asyncio.create_subprocess_exec("cat", stdin=subprocess.PIPE)
-
-        await (await start()).communicate(b"\\n")
-
-if kind == "asyncio":
-    asyncio.run(main())
+if sys.argv[3] == "worker":
+    multiprocessing.get_context("fork").Process(target=work).start()
 else:
-    start().communicate() if kind == "subprocess" else start().join()
+    work()
+    os._exit(0)
 """
 
 
@@ -353,98 +342,136 @@ class TestResults:
             resplock.locked(client, name)(then(lambda items: next(items) or items, body))()
         assert seen[0] > 0
 
-    @pytest.mark.parametrize("kind", ["job", "thread", "promise"])
+    @pytest.mark.parametrize("kind", ["job", "promise"])
     @pytest.mark.parametrize("is_shared", [False, True])
-    async def test_lock_is_held_until_returned_work_ends(
-        self, program: Program, r: Any, name: str, token: Any, kind: str, is_shared: bool
+    def test_lock_is_held_until_returned_work_ends(
+        self, client: Any, name: str, token: Any, kind: str, is_shared: bool
     ) -> None:
-        gate, seen = Future(), Future()
+        gate = Future()
 
-        def work() -> None:
+        def work() -> int:
             gate.result(30)
-            seen.set_result(resplock.current_lock().fencing_token)
+            return resplock.current_lock().fencing_token
 
         def start() -> Any:
-            run = functools.partial(contextvars.copy_context().run, work)
-            if kind == "thread":
-                thread = threading.Thread(target=run)
-                thread.start()
-                return thread
-            return pool.submit(run) if kind == "job" else gate
+            return pool.submit(contextvars.copy_context().run, work) if kind == "job" else gate
 
-        shared = (resplock.AsyncLock if program.is_async else resplock.Lock)(r, name)
+        shared = resplock.Lock(client, name)
         lock_class = (lambda *_, **__: shared) if is_shared else None
-        decorate = resplock.locked(r, name, lock_class=lock_class)
         with ThreadPoolExecutor(1) as pool:
-            await maybe_await(decorate(as_async(start) if program.is_async else start)())
+            future = resplock.locked(client, name, lock_class=lock_class)(start)()
             held = token(name)
-            gate.set_result(None)
-            assert held
-            assert kind == "promise" or seen.result(30) == held
-        await asyncio.to_thread(eventually, lambda: token(name) is None)
+            gate.set_result(held)
+            assert future.result(30) == held > 0
+            assert token(name) is None
+
+    async def test_timeout_on_returned_future_keeps_lock_until_job_ends(
+        self, client: Any, name: str, token: Any
+    ) -> None:
+        started, gate = threading.Event(), threading.Event()
+        with ThreadPoolExecutor(1) as pool:
+            submit = resplock.locked(client, name)(
+                lambda: pool.submit(lambda: started.set() or gate.wait(30))
+            )
+            future = submit()
+            started.wait(30)
+            with pytest.raises(TimeoutError):
+                await asyncio.wait_for(asyncio.wrap_future(future), 0)
+            held = (future.cancel(), token(name) is not None)
+            gate.set()
+        assert (held, token(name)) == ((False, True), None)
+
+    async def test_running_thread_is_rejected(
+        self, program: Program, r: Any, name: str, token: Any
+    ) -> None:
+        stop = threading.Event()
+        poller = threading.Thread(target=stop.wait, args=[30])
+
+        def start() -> Any:
+            poller.start()
+            return poller
+
+        decorated = resplock.locked(r, name)(as_async(start) if program.is_async else start)
+        with pytest.raises(TypeError, match=r"a running Thread.*with block"):
+            await maybe_await(decorated())
+        stop.set()
+        assert token(name) is None
 
     @pytest.mark.parametrize("kind", ["subprocess", "multiprocessing", "asyncio"])
-    async def test_lock_is_held_until_returned_process_exits(
+    async def test_running_process_is_rejected_but_not_killed(
         self, async_client: Any, name: str, token: Any, kind: str
     ) -> None:
-        @resplock.locked(async_client, name)
-        async def start() -> Any:
-            if kind == "asyncio":
-                return await asyncio.create_subprocess_exec("sleep", "60")
-            if kind == "subprocess":
-                return await asyncio.to_thread(subprocess.Popen, ["sleep", "60"])
-            process = multiprocessing.get_context("spawn").Process(target=signal.pause)
-            process.start()
-            return process
-
-        child = await start()
-        held = token(name)
-        child.kill()
+        child: Any
+        if kind == "asyncio":
+            child = await asyncio.create_subprocess_exec("sleep", "60")
+        elif kind == "subprocess":
+            child = await asyncio.to_thread(subprocess.Popen, ["sleep", "60"])
+        else:
+            child = multiprocessing.get_context("spawn").Process(target=signal.pause)
+            child.start()
+        with pytest.raises(TypeError, match="a running"):
+            await resplock.locked(async_client, name)(as_async(lambda: child))()
+        os.kill(child.pid, signal.SIGALRM)
         await maybe_await(child.join() if kind == "multiprocessing" else child.wait())
-        assert held
-        assert (
-            child.exitcode if kind == "multiprocessing" else child.returncode
-        ) == -signal.SIGKILL
-        await asyncio.to_thread(eventually, lambda: token(name) is None)
+        status = child.exitcode if kind == "multiprocessing" else child.returncode
+        assert (status, token(name)) == (-signal.SIGALRM, None)
 
-    @pytest.mark.parametrize("kind", ["subprocess", "multiprocessing", "asyncio"])
-    def test_program_that_exits_after_returned_process_releases_lock(
-        self, server: ServerProcess, name: str, token: Any, kind: str
+    @pytest.mark.parametrize("is_started", [False, True], ids=["queued", "started"])
+    async def test_future_of_async_function_is_stopped_under_lock(
+        self, async_client: Any, name: str, token: Any, is_started: bool
     ) -> None:
-        command = [sys.executable, "-c", WAITS_FOR_CHILD, str(server.port), name, kind]
+        loop, started, seen = asyncio.get_running_loop(), threading.Event(), []
+
+        def job() -> None:
+            started.set()
+            asyncio.run_coroutine_threadsafe(asyncio.sleep(0), loop).result(30)
+            seen.append(token(name) is not None)
+
+        @resplock.locked(async_client, name)
+        async def view() -> Any:
+            future = pool.submit(job) if is_started else queued
+            assert not is_started or started.wait(30)
+            return future
+
+        queued = Future()
+        with ThreadPoolExecutor(1) as pool, pytest.raises(TypeError, match="wrap_future"):
+            await view()
+        assert (seen == [True]) if is_started else queued.cancelled()
+        assert token(name) is None
+
+    @pytest.mark.parametrize("how", ["worker", "immediate"])
+    def test_process_that_exits_after_returned_future_has_released_lock(
+        self, server: ServerProcess, name: str, token: Any, how: str
+    ) -> None:
+        command = [sys.executable, "-c", EXITS_AFTER_FUTURE, str(server.port), name, how]
         done = subprocess.run(command, capture_output=True, text=True)
         assert (done.returncode, done.stderr) == (0, "")
         assert token(name) is None
 
-    @pytest.mark.parametrize("kind", ["job", "thread", "process"])
-    async def test_try_lock_succeeds_once_returned_work_has_ended(
-        self, program: Program, r: Any, name: str, kind: str
-    ) -> None:
-        def start(gate: threading.Event) -> Any:
-            if kind == "process":
-                return subprocess.Popen(["cat"], stdin=subprocess.PIPE)
-            if kind == "job":
-                return pool.submit(gate.wait, 30)
-            thread = threading.Thread(target=gate.wait, args=(30,))
-            thread.start()
-            return thread
-
-        decorate = resplock.locked(r, name, blocking=False)
-        decorated = decorate(as_async(start) if program.is_async else start)
-        end = {"job": "result", "thread": "join", "process": "communicate"}[kind]
+    def test_try_lock_succeeds_once_returned_work_has_ended(self, client: Any, name: str) -> None:
         with ThreadPoolExecutor(1) as pool:
+            submit = resplock.locked(client, name, blocking=False)(pool.submit)
             for _ in range(20):
-                work = await maybe_await(decorated(gate := threading.Event()))
+                future = submit((gate := threading.Event()).wait, 30)
                 gate.set()
-                getattr(work, end)()
+                assert future.result()
 
+    def test_stacked_decorators_release_all_locks_of_failed_future(
+        self, client: Any, name: str, token: Any
+    ) -> None:
+        inner = resplock.locked(client, f"{name}/inner")(Future)
+        resplock.locked(client, name)(inner)().set_exception(ValueError())
+        assert (token(name), token(f"{name}/inner")) == (None, None)
+
+    @pytest.mark.parametrize("is_canceled", [False, True], ids=["finished", "canceled"])
     def test_earlier_callback_of_returned_future_can_take_lock(
-        self, client: Any, name: str
+        self, client: Any, name: str, is_canceled: bool
     ) -> None:
         decorated = resplock.locked(client, name, blocking_timeout=5)(lambda result: result)
         work, seen = Future(), []
         work.add_done_callback(lambda _: seen.append(decorated("next")))
-        decorated(work).set_result(None)
+        assert decorated(work) is work
+        work.cancel() if is_canceled else work.set_result(None)
         assert seen == ["next"]
 
     def test_next_call_does_not_raise_loss_of_returned_work(
