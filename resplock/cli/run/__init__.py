@@ -4,6 +4,7 @@ command.py           the options
 runner.py            acquiring, renewing and releasing the lock around the command; the guarantees
 once_marker.py       success markers for --once
 process_tree.py      starting and signaling the command and its descendants, with launch.py and procfs.py
+job.py               which processes keep the lock
 termination.py       the order of SIGTERM and SIGKILL; guard.py applies it if `resplock run` cannot
 signal_forwarder.py  forwarding signals and job-control stops, with signals.py and group_monitor.py
 

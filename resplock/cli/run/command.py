@@ -196,7 +196,7 @@ def run(
 
     The lock is renewed until the command and its background processes have exited, and is then released.
     Signals are forwarded to the command. If a signal terminates the command, any processes that it leaves
-    behind get SIGTERM.
+    behind get SIGTERM, and then SIGKILL after --grace.
 
     If the lock is lost (broken with LOCK.BREAK, or not renewed within its TTL), the command gets SIGTERM
     immediately, and its descendants get SIGTERM halfway through --grace. Any remaining processes get SIGKILL

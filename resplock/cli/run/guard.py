@@ -5,8 +5,9 @@ The guard is a child process with its own session and name, so that a SIGKILL fo
 lasts until its deadline, and the lock-delay then covers the grace period.
 
 The guard is not the command's parent, which would change the job's process tree and job control. So it adopts
-no orphans, and has to find the processes that `resplock run` would have waited for: the command, the holders
-of the background pipe, and their descendants. Orphans without that pipe are daemons, and are left alone.
+no orphans, and the command may be killed together with `resplock run`. The guard therefore samples the
+process tree, and finds orphans that are newer than its last sample by their `job.Traits`. It leaves daemons
+alone, unless `resplock run` was about to end them.
 
 If the guard is killed too, the kernel sends SIGTERM to the command. The parent-death signal would also
 arrive while the guard lives, and orphan the command's descendants before the guard has seen them.
@@ -25,15 +26,18 @@ from collections.abc import Collection
 from contextlib import suppress
 
 from resplock.cli.run import launch, procfs
+from resplock.cli.run.job import Traits
 from resplock.cli.run.termination import Termination
 from resplock.client.protocol.effects import clock
 
 _POLL_INTERVAL_S = 0.1
+_SAMPLE_INTERVAL_PER_THREAD_S = 0.005
+"""A sample reads a file for each thread of the job, so a large job is sampled less often."""
 _OVERDUE_S = 0.5
 """How late a living parent may be with SIGKILL before the guard takes over. The lock-delay allows 1 s."""
 _KILL_ROUNDS_MAX = 10
 """Bounds the guard's life if a process cannot be killed."""
-_KILL_AT, _IS_TERMINATING = range(2)
+_KILL_AT, _IS_TERMINATING, _ENDS_DAEMONS = range(3)
 """The indexes of the shared values."""
 
 
@@ -41,19 +45,19 @@ class Guard:
     """The handle of the guard process."""
 
     def __init__(
-        self, command_pid: int, pipe: int | None, unrelated: Collection[int], grace_s: float
+        self, command_pid: int, traits: Traits | None, unrelated: Collection[int], grace_s: float
     ) -> None:
         """Start the guard. All signals must be blocked. Raises OSError.
 
-        pipe: the descriptor of the background pipe, unless background processes do not count.
+        traits: None if orphans do not count.
         unrelated: the children of this process that are not part of the job.
         """
         # Shared memory, because a message could be stale by the time a suspended guard reads it.
-        self._shared = memoryview(mmap.mmap(-1, 16)).cast("d")
+        self._shared = memoryview(mmap.mmap(-1, 24)).cast("d")
         self.update(math.inf, is_terminating=False)
         self._parent = os.getpid()
         self._command = procfs.read_process(command_pid)
-        self._pipe = None if pipe is None else os.readlink(f"/proc/self/fd/{pipe}")
+        self._traits = traits
         self._unrelated = unrelated
         self._grace_s = grace_s
         self.pid, self._lifeline = launch.start_helper(
@@ -65,26 +69,51 @@ class Guard:
         self._shared[_KILL_AT] = kill_at
         self._shared[_IS_TERMINATING] = is_terminating
 
+    def include_daemons(self) -> None:
+        """Have the guard end daemons too, as it does during a termination."""
+        self._shared[_ENDS_DAEMONS] = True
+
     def _serve(self, lifeline: socket.socket) -> None:
         """Run the guard process. The parent kills it once the job has ended."""
         closed = select.poll()
         closed.register(lifeline, select.POLLIN)
-        children: set[int] = set()
+        tree: list[procfs.Process] = []
+        sample_at = 0.0
         while clock() < self._shared[_KILL_AT] + _OVERDUE_S:
-            latest = procfs.children(self._parent)
+            latest = tree
+            if clock() >= sample_at:
+                latest = self._sample()
+                sample_at = clock() + _SAMPLE_INTERVAL_PER_THREAD_S * sum(
+                    it.threads for it in latest
+                )
             if closed.poll(0):  # the parent has died, so `latest` may be incomplete
                 break
-            children = latest - {os.getpid(), *self._unrelated}
+            tree = latest
             closed.poll(_POLL_INTERVAL_S * 1000)
-        self._terminate(children)
+        else:  # the parent is stopped, and still has all its descendants
+            tree = self._sample()
+        self._terminate(tree)
 
-    def _terminate(self, children: set[int]) -> None:
-        """Terminate the job, given the parent's last known children: the command, and adopted orphans."""
-        command, is_terminating = self._command, self._shared[_IS_TERMINATING]
+    def _sample(self) -> list[procfs.Process]:
+        """Return the command, the orphans that the parent has adopted, and their descendants."""
+        pids = list(procfs.children(self._parent) - {os.getpid(), *self._unrelated})
+        for pid in pids:  # breadth first: the list grows during the loop
+            pids += procfs.children(pid)
+        return list(filter(None, map(procfs.read_process, pids)))
+
+    def _terminate(self, tree: list[procfs.Process]) -> None:
+        """Terminate the job, given the last sample."""
+        command, traits = self._command, self._traits
         assert command is not None
-        # During a termination, the parent waits for daemons too. Hidden descriptors may include the pipe.
-        orphans = [pid for pid in children if is_terminating or self._has_pipe(pid) is not False]
-        job = self._find([command, *filter(None, map(procfs.read_process, orphans))], command)
+        is_terminating = self._shared[_IS_TERMINATING]
+
+        def counts(process: procfs.Process) -> bool:
+            now = procfs.read_process(process.pid) or process  # it may have become a daemon
+            return process.pid == command.pid or bool(traits and traits.may_keep_lock(now))
+
+        if not (is_terminating or self._shared[_ENDS_DAEMONS]):
+            tree = procfs.subtrees(counts, among=tree)
+        job = self._find([command, *tree], command)
         termination = Termination(self._grace_s, [each.pid for each in job if is_terminating])
         termination.kill_at = min(termination.kill_at, self._shared[_KILL_AT])
         kill_rounds = 0
@@ -98,17 +127,14 @@ class Guard:
             job = self._find(job, command)
 
     def _find(self, known: list[procfs.Process], command: procfs.Process) -> list[procfs.Process]:
-        """Return the `known` processes that remain, the holders of the pipe, and all their descendants."""
-        identities = {each.identity for each in known}
+        """Return the `known` processes that remain, newer ones of the job, and all their descendants."""
+        identities, traits = {each.identity for each in known}, self._traits
         return procfs.subtrees(
             lambda each: (
                 each.identity in identities
-                or (each.started >= command.started and bool(self._has_pipe(each.pid)))
+                or bool(traits and each.started >= command.started and traits.identify(each))
             )
         )
-
-    def _has_pipe(self, pid: int) -> bool | None:
-        return self._pipe is not None and procfs.has_open(pid, self._pipe)
 
 
 def _open_tripwire(pid: int) -> tuple[int, int]:

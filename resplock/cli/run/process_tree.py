@@ -19,6 +19,7 @@ from resplock.cli.common.prctl import become_subreaper, set_parent_death_signal
 from resplock.cli.run import launch, procfs
 from resplock.cli.run.group_monitor import GroupMonitor
 from resplock.cli.run.guard import Guard
+from resplock.cli.run.job import Traits
 from resplock.cli.run.signals import BlockedSignals, send
 
 _FIRST_PRIVATE_DESCRIPTOR = 10
@@ -27,6 +28,8 @@ _STOP_WAIT_S = 0.5
 """How long descendants may take to handle a stop signal, for example to restore the terminal's settings."""
 _STOP_POLL_INTERVAL_S = 0.01
 _STOP_ROUNDS_MAX = 10
+_KILLED_STATUSES = (128 + signal.SIGKILL, 128 + signal.SIGTERM)
+"""A shell's status after its last command was killed. The JVM also exits like this after SIGTERM."""
 
 
 class ProcessTree:
@@ -42,14 +45,20 @@ class ProcessTree:
     ) -> None:
         """Start the command. Raises OSError if no process can be created.
 
-        track_background: give the command a pipe that its children inherit; see `has_background_processes`.
+        track_background: whether orphans are part of the job; see `job`.
         grace_s: the time that the guard allows the job to exit.
         """
         self.returncode: int | None = None
         """The command's exit status, or -N if signal N killed it."""
         self.stop_signal: int | None = None
         """The signal that stopped the command, while it is stopped."""
+        self.was_killed = False
+        """Whether the command was killed, and all that it left behind must be terminated."""
         self._pid = 0
+        self._traits: Traits | None = None
+        """None if orphans do not count, or cannot be found."""
+        self._awaited: procfs.Process | None = None
+        """The background process that was found last, which saves scanning /proc while it lasts."""
         self.signaled: set[int] = set()
         """The descendants that were already asked to exit."""
         self._unrelated: set[int] = set()
@@ -78,8 +87,11 @@ class ProcessTree:
             self._unrelated.add(self.monitor.pid)
         self.guard: Guard | None = None
         if has_procfs:
-            pipe = background_end if track_background else None
-            self.guard = Guard(self._pid, pipe, self._unrelated, grace_s)
+            if track_background:
+                pipe = os.readlink(f"/proc/self/fd/{background_end}")
+                owner = b"RESPLOCK_OWNER=" + environment[b"RESPLOCK_OWNER"]
+                self._traits = Traits((os.getsid(0), self._pid), pipe, owner)
+            self.guard = Guard(self._pid, self._traits, self._unrelated, grace_s)
             self._unrelated.add(self.guard.pid)
         os.write(gate_opener, b"\1")
         for descriptor in (gate, gate_opener, background_end):
@@ -104,15 +116,40 @@ class ProcessTree:
             if pid == self._pid and self.returncode is None:
                 self.stop_signal = os.WSTOPSIG(status) if os.WIFSTOPPED(status) else None
                 if has_exited:
-                    self.returncode = os.waitstatus_to_exitcode(status)
+                    self._record_exit(os.waitstatus_to_exitcode(status))
+
+    def _record_exit(self, status: int) -> None:
+        self.returncode = status
+        if self._traits and self.guard and (status < 0 or status in _KILLED_STATUSES):
+            # Its children in other sessions now look like daemons.
+            self.was_killed = True
+            self.guard.include_daemons()
 
     def has_background_processes(self) -> bool:
-        """Return whether any process still has the pipe open that the command inherited."""
-        try:
+        """Return whether any process of the job remains. Call this after the command has exited."""
+        with suppress(BlockingIOError):
             # End of file means that every copy of the write end is closed.
-            return bool(os.read(self._background_pipe, 4096))
-        except BlockingIOError:
-            return True
+            if not os.read(self._background_pipe, 4096):
+                return self._has_process_in_session()
+        return True
+
+    def _has_process_in_session(self) -> bool:
+        # Zombies count until they are reaped, because one may have forked during the scan.
+        if self._traits is None:
+            return False
+        sessions, last = self._traits.sessions, self._awaited
+        now = last and procfs.read_process(last.pid)
+        if not (last and now and now.identity == last.identity and now.session in sessions):
+            self._awaited = next((it for it in self.descendants() if it.session in sessions), None)
+        return self._awaited is not None
+
+    def background_process(self) -> procfs.Process | None:
+        """Return the oldest process that keeps the lock, if it can be seen."""
+        return (
+            next(filter(self._traits.may_keep_lock, self.descendants()), None)
+            if self._traits
+            else None
+        )
 
     def has_descendants(self) -> bool:
         """Return whether any process of the tree remains. Call this after the command has exited."""

@@ -2,7 +2,7 @@
 
 import os
 from collections import defaultdict
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
@@ -14,7 +14,9 @@ class Process(NamedTuple):
     pid: int
     parent: int
     group: int
+    session: int
     state: bytes
+    threads: int
     started: int
 
     @property
@@ -32,34 +34,36 @@ class Process(NamedTuple):
 def read_process(pid: int) -> Process | None:
     """Return a process, or None if it does not exist."""
     try:
-        state, parent, group, *rest = _stat_fields(pid)
+        state, parent, group, session, *rest = _stat_fields(pid)
     except OSError, ValueError:
         return None
-    return Process(pid, int(parent), int(group), state, int(rest[16]))
+    return Process(pid, int(parent), int(group), int(session), state, int(rest[13]), int(rest[15]))
 
 
-def subtrees(is_root: Callable[[Process], bool]) -> list[Process]:
+def subtrees(
+    is_root: Callable[[Process], bool], among: Iterable[Process] | None = None
+) -> list[Process]:
     """Return the processes that satisfy `is_root`, and their descendants, parents first."""
-    try:
-        names = os.listdir("/proc")
-    except OSError:
-        names = []
+    if among is None:
+        among = filter(None, (read_process(int(it)) for it in _list("/proc") if it.isdigit()))
     by_parent: defaultdict[int, list[Process]] = defaultdict(list)
     found: list[Process] = []
-    for name in names:
-        if name.isdigit() and (process := read_process(int(name))):
-            (found if is_root(process) else by_parent[process.parent]).append(process)
+    for process in among:
+        (found if is_root(process) else by_parent[process.parent]).append(process)
     for process in found:  # breadth first: the list grows during the loop
         found += by_parent[process.pid]
     return sorted(found, key=lambda each: each.started)  # one root may descend from another
 
 
 def children(pid: int) -> set[int]:
-    """Return the children of a process's main thread, which adopts the orphans, without scanning /proc."""
-    try:
-        return set(map(int, Path(f"/proc/{pid}/task/{pid}/children").read_bytes().split()))
-    except OSError:
-        return set()
+    """Return a process's children, without scanning /proc. Some kernels do not list them."""
+    files = (f"/proc/{pid}/task/{thread}/children" for thread in _list(f"/proc/{pid}/task"))
+    return {int(child) for file in files for child in _read(file).split()}
+
+
+def name_of(pid: int) -> str:
+    """Return the name that ps(1) shows."""
+    return _read(f"/proc/{pid}/comm").decode(errors="replace").strip()
 
 
 def has_open(pid: int, target: str) -> bool | None:
@@ -80,12 +84,23 @@ def argument_addresses() -> range:
     return range(int(start), int(end))
 
 
-def initial_environment() -> list[bytes] | None:
-    """Return the NAME=VALUE entries that this process was started with, or None if they are unknown."""
+def initial_environment(pid: int | str = "self") -> list[bytes]:
+    """Return the NAME=VALUE entries that a process was started with, or none if they are unknown."""
+    return [entry for entry in _read(f"/proc/{pid}/environ").split(b"\0") if entry]
+
+
+def _list(directory: str) -> list[str]:
     try:
-        return Path("/proc/self/environ").read_bytes().split(b"\0")
+        return os.listdir(directory)
     except OSError:
-        return None
+        return []
+
+
+def _read(path: str) -> bytes:
+    try:
+        return Path(path).read_bytes()
+    except OSError:
+        return b""
 
 
 def _stat_fields(pid: int | str) -> list[bytes]:

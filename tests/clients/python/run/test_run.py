@@ -997,9 +997,9 @@ class TestDescendants:
         running = start(*words(server, name, "--", *IN_BACKGROUND, CLEANS_UP, str(fifo)))
         running.says("started")
         assert running.process.stderr is not None
-        assert running.process.stderr.readline() == (
+        assert running.process.stderr.readline().startswith(
             f"resplock: the command has exited, but its background processes still hold the lock "
-            f"{name!r}\n"
+            f"{name!r}; waiting for process "
         )
         assert holder(server, name) is not None
         running.signal(signal.SIGTERM)

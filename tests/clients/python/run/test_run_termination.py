@@ -1,7 +1,9 @@
 """`resplock run` ends its job before the next holder starts, however the job is wrapped and `run` ends."""
 
 import os
+import shutil
 import signal
+import subprocess
 import sys
 from collections.abc import Callable, Iterator
 from contextlib import suppress
@@ -11,6 +13,7 @@ import pytest
 
 from resplock.cli.run import procfs
 from tests.clients.python.run.shells import Job, is_stopped, processes
+from tests.clients.sdk import go_toolchain
 from tests.framework.process import COMMAND, ServerProcess
 from tests.framework.waiting import eventually
 
@@ -41,6 +44,24 @@ ORPHANING = ("sh", "-c", '("$@" &); exec sleep 1000', "orphaning")
 EXITING = ("sh", "-c", '"$@" &', "exiting")
 CLOSING = (*PYTHON, "import subprocess, sys; subprocess.run(sys.argv[1:])")
 """Starts a child without the inherited descriptors."""
+DETACHING = (*PYTHON, "import subprocess as s, sys; s.run(sys.argv[1:], start_new_session=True)")
+"""Also starts it in a new session."""
+DAEMON = ("setsid", "bash", "-c", 'exec "$@" 10>&-', "daemon")
+LATER = ("sh", "-c", 'sleep 0.5; exec "$@"', "later")
+"""Lets the guard see the processes that have been started so far."""
+PARENTS = {
+    "shell": ("bash", "-c", '"$@" 10>&-; echo next', "parent"),
+    "python": CLOSING,
+    "node": (
+        "node",
+        "-e",
+        "child_process.spawnSync(process.argv[1], process.argv.slice(2), {stdio: 'inherit'})",
+        "--",
+    ),
+    "java": ("java", str(Path(__file__).with_name("Parent.java"))),
+    "go": ("go",),
+}
+"""Programs that wait for a child. All but Go close its copy of the pipe."""
 JOBS = {
     "command": WORKER,
     "nested shells": (*SHELL, *SHELL, *WORKER),
@@ -49,6 +70,8 @@ JOBS = {
     "no privileges": HIDDEN_WORKER,
     "orphan": (*ORPHANING, "setsid", *WORKER),
     "background": (*EXITING, *WORKER),
+    "orphan without pipe": (*ORPHANING, "bash", "-c", 'exec "$@" 10>&-', "closing", *WORKER),
+    "own session without pipe": (*DETACHING, *WORKER),
 }
 
 
@@ -77,7 +100,102 @@ def start(server: ServerProcess, name: str, tmp_path: Path) -> Iterator[Start]:
                 os.kill(worker.pid, signal.SIGKILL)
 
 
+def parent_of(pid: int) -> int:
+    process = procfs.read_process(pid)
+    assert process is not None
+    return process.parent
+
+
+class TestKilledParent:
+    @pytest.mark.parametrize("language", ["shell", "python"])
+    @pytest.mark.parametrize("number", [signal.SIGKILL, signal.SIGTERM])
+    def test_child_of_killed_command_is_terminated(
+        self, start: Start, language: str, number: int
+    ) -> None:
+        job, worker = start("--grace", "0.5", *PARENTS[language], *WORKER)
+        os.kill(parent_of(worker), number)
+        assert (job.wait(), is_alive(worker)) == (128 + number, False)
+        assert job.output.rest() == "SIGTERM\n"
+        assert "the command was killed" in job.errors
+
+    @pytest.mark.parametrize("shell", [(), ("sh", "-c", '"$@"; exit', "shell")], ids=["", "shell"])
+    def test_detached_child_of_killed_command_is_terminated(
+        self, start: Start, shell: Words
+    ) -> None:
+        job, worker = start("--grace", "0.2", *shell, *DETACHING, *WORKER)
+        os.kill(parent_of(worker), signal.SIGKILL)
+        assert (job.wait(), is_alive(worker)) == (137, False)
+
+    @pytest.mark.timeout(180)  # Go may have to compile its standard library
+    @pytest.mark.parametrize(
+        "language",
+        [
+            "shell",
+            "python",
+            *(pytest.param(it, marks=pytest.mark.slow) for it in ("node", "java", "go")),
+        ],
+    )
+    def test_child_of_parent_killed_below_shell_keeps_lock(
+        self, start: Start, server: ServerProcess, name: str, tmp_path: Path, language: str
+    ) -> None:
+        parent = PARENTS[language]
+        if not shutil.which(parent[0]):
+            pytest.skip(f"{parent[0]} is not installed")
+        if language == "go":
+            source = Path(__file__).with_name("parent.go")
+            parent = (str(go_toolchain.build(source, tmp_path / "parent")),)
+        job, worker = start(*SHELL, *parent, *WORKER)
+        os.kill(parent_of(worker), signal.SIGKILL)
+        eventually(lambda: f"waiting for process {worker} (python" in job.errors)
+        assert server.call("EXISTS", name)
+        os.kill(worker, signal.SIGKILL)
+        assert (job.wait(), server.call("EXISTS", name)) == (0, 0)
+
+    @pytest.mark.parametrize("session", [(), ("setsid",)], ids=["", "own session"])
+    def test_child_of_failed_command_keeps_lock(self, start: Start, session: Words) -> None:
+        code = "import subprocess, sys; subprocess.Popen(sys.argv[1:]); 1 / 0"
+        job, worker = start(*session, *PYTHON, code, *WORKER)
+        eventually(lambda: f"waiting for process {worker} " in job.errors)
+        os.kill(worker, signal.SIGKILL)
+        assert job.wait() == 1
+
+    def test_daemon_does_not_keep_lock(self, start: Start) -> None:
+        job, worker = start(*EXITING, *DAEMON, *WORKER)
+        assert (job.wait(), is_alive(worker)) == (0, True)
+
+    def test_close_option_spares_child_of_killed_command(self, start: Start) -> None:
+        job, worker = start("--close", *CLOSING, *WORKER)
+        os.kill(parent_of(worker), signal.SIGKILL)
+        assert (job.wait(), is_alive(worker)) == (137, True)
+
+
 class TestKilledWrapper:
+    @pytest.mark.parametrize(
+        "words",
+        [(*CLOSING, *WORKER), (*DETACHING, "env", "-i", *LATER, *WORKER)],
+        ids=["new child", "detached child"],
+    )
+    def test_child_is_terminated_if_command_is_killed_too(self, start: Start, words: Words) -> None:
+        job, worker = start("--grace", "1", *words)
+        for pid in (job.pid, parent_of(worker)):
+            os.kill(pid, signal.SIGKILL)
+        assert job.output.rest() == "SIGTERM\n"
+
+    def test_process_that_dying_command_starts_is_terminated(self, start: Start) -> None:
+        script = """trap '"$@" 10>&- & exit' TERM; echo $$; read line"""
+        job, _ = start("--grace", "1", "bash", "-c", script, "cleanup", "sleep", "60")
+        os.kill(job.pid, signal.SIGKILL)
+        assert job.output.rest() == ""
+
+    def test_other_orphan_of_same_session_survives(self, start: Start) -> None:
+        job, _ = start("--grace", "0", *WORKER)
+        other = int(subprocess.check_output(["sh", "-c", "sleep 60 >&- & echo $!"]))
+        children = procfs.children(job.pid)
+        os.kill(job.pid, signal.SIGKILL)
+        eventually(lambda: not any(map(is_alive, children)))
+        assert is_alive(other)
+        os.kill(other, signal.SIGKILL)
+
     @pytest.mark.parametrize("words", JOBS.values(), ids=JOBS)
     def test_job_gets_one_sigterm_and_then_sigkill(self, start: Start, words: Words) -> None:
         job, _ = start("--grace", "1", *words)
@@ -126,8 +244,8 @@ class TestKilledWrapper:
     @pytest.mark.parametrize(
         "words",
         [
-            ("--close", *ORPHANING, *WORKER),
-            (*ORPHANING, "bash", "-c", 'exec 10>&- "$@"', "daemon", *WORKER),
+            ("--close", *ORPHANING, *LATER, *WORKER),
+            (*ORPHANING, *DAEMON, *LATER, *WORKER),
         ],
         ids=["--close", "daemon"],
     )
