@@ -21,6 +21,7 @@ from resplock.client.runtime import cluster_pools, pools
 from resplock.client.runtime.async_driver import AsyncDriver, current_driver
 from resplock.client.runtime.clients import PoolState, RuntimeBase
 from resplock.client.runtime.driver import Driver, resolved
+from resplock.client.runtime.pool_checks import CheckedSession
 from resplock.client.runtime.session import Session
 
 
@@ -72,7 +73,7 @@ class AsyncRuntime(RuntimeBase):
             await driver.finish_closing()
 
     @override
-    def new_session(self, driver: Driver, states: list[PoolState]) -> Session:
+    def new_session(self, driver: Driver, states: list[PoolState]) -> CheckedSession:
         for state in states:
             if state.process != driver.process:
                 state.process = driver.process

@@ -46,7 +46,7 @@ class FairSemaphore:
     """A fair semaphore without a mutex. `leave` works in every state, so an interrupt leaks nothing."""
 
     def __init__(self, limit: int) -> None:
-        self._limit = limit
+        self.limit = limit
         self._queue: dict[Signal, None] = {}
 
     @property
@@ -67,4 +67,4 @@ class FairSemaphore:
             each.set()
 
     def _admitted(self) -> list[Signal]:
-        return list(islice(self._queue.copy(), self._limit))
+        return list(islice(self._queue.copy(), self.limit))

@@ -8,19 +8,20 @@ from typing import Any
 from redis.exceptions import ConnectionError, RedisError, ResponseError, TimeoutError
 
 from resplock.client import uwsgi
+from resplock.client.process import process_key
 from resplock.client.protocol.effects import Args, clock
 from resplock.client.protocol.retries import is_interrupt, is_node_error
 from resplock.client.runtime import dialing, pools, tls
 from resplock.client.runtime.async_driver import AsyncDriver
 from resplock.client.runtime.driver import Driver, resolved
 from resplock.client.runtime.hooks import has_custom_io
-from resplock.client.runtime.pipeline import Work
 from resplock.client.runtime.resp import for_packer
 from resplock.client.runtime.sync_driver import SyncDriver, run_in_background
 from resplock.client.runtime.threads import start_daemon
 
 type Ask = Callable[[Args], Awaitable[Any]]
 """Sends a command, and returns its reply or the server's rejection."""
+type Use = Callable[[Any, Ask], Awaitable[None]]
 
 
 class Checkouts:
@@ -28,103 +29,83 @@ class Checkouts:
 
     def __init__(self, driver: Driver) -> None:
         self._driver = driver
-        self._cancels: dict[Callable[[], None], None] = {}
-        """The functions that cancel the running tasks."""
+        self._tasks: dict[Any, Any] = {}
+        """The running asyncio tasks, and their timeouts."""
 
     def close(self) -> None:
-        for cancel in self._cancels.copy():
-            cancel()
+        driver = self._driver
+        if (
+            isinstance(driver, AsyncDriver)
+            and driver.process == process_key()
+            and not driver.is_closed
+        ):
+            for task in self._tasks.copy():
+                driver.cancel(task)
 
-    def is_ready(self, pool: Any) -> bool:
-        """Return whether a checkout will not have to connect. redis-py replaces a readable socket."""
-        connection, driver = pools.next_open_connection(pool), self._driver
-        if (socket := pools.socket_of(connection)) is None or not isinstance(driver, SyncDriver):
-            return socket is not None
-        return (descriptor := socket.fileno()) >= 0 and not driver.readable([descriptor], 0)
+    async def use(self, pool: Any, use: Use, until: float, *, in_caller: bool = False) -> None:
+        """Call `use` with the pool's next connection.
+
+        in_caller: check out in the caller's thread, whose thread-locals an override may read. That can block.
+        """
+        driver = self._driver
+        if isinstance(driver, SyncDriver) and (in_caller or uwsgi.is_master()):
+            return await self._use(pool, use, until)
+        signal = driver.signal()
+        outcomes: list[Exception | None] = []
+        # This outlasts the caller, because an interruption closes the application's connection.
+        last_at = until + dialing.TIMEOUT_S
+
+        async def run() -> None:
+            try:
+                await self._use(pool, use, last_at)
+                outcomes.append(None)
+            except Exception as error:  # noqa: BLE001 - the caller raises it
+                is_other_loop = type(error) is RuntimeError and isinstance(driver, AsyncDriver)
+                outcomes.append(_unusable_error(error) if is_other_loop else error)
+            except BaseException as error:  # a cancellation, or SystemExit from a callback
+                outcomes.append(_unusable_error(error))
+                raise
+            finally:
+                if not driver.is_closed:
+                    signal.set()
+
+        if isinstance(driver, AsyncDriver):
+            task = driver.start_task(run())
+            self._tasks[task] = driver.loop.call_later(last_at - clock(), driver.cancel, task)
+            task.add_done_callback(lambda _: self._tasks.pop(task).cancel())
+        else:
+            try:
+                start_daemon("resplock-io", partial(copy_context().run, run_in_background, run))
+            except RuntimeError:  # the process has reached its thread limit
+                return await self._use(pool, use, until)
+        while not outcomes and clock() < until:
+            await signal.wait(until - clock())
+        if (outcome := outcomes.pop() if outcomes else _timeout_error()) is not None:
+            raise outcome
 
     async def warm_up(self, pool: Any, inspect: Callable[[Any], object], until: float) -> None:
-        """Let the pool connect in the background, where a slow handshake can outlast `until`."""
+        """Let the pool connect in the background, if it has to. redis-py also replaces a readable socket."""
+        socket, driver = pools.socket_of(pools.next_open_connection(pool)), self._driver
+        if socket is not None and not (
+            isinstance(driver, SyncDriver)
+            and ((fd := socket.fileno()) < 0 or driver.readable([fd], 0))
+        ):
+            return
 
         async def use(connection: Any, _: Ask) -> None:
             inspect(connection)
 
-        async def connect() -> None:
-            try:
-                await self._use(pool, use, until)
-            except RedisError:
-                raise
-            except Exception:  # noqa: BLE001 - an override may need the caller's thread, as in `use`
-                return
-
-        await self._in_background(connect, until, dialing.TIMEOUT_S)
-
-    async def use[Result](
-        self, pool: Any, use: Callable[[Any, Ask], Awaitable[Result]], until: float
-    ) -> Result:
-        """Call `use` with the pool's next connection, and return its result."""
-        work = partial(self._use, pool, use, until)
-        if isinstance(self._driver, SyncDriver):  # an override may read the caller's thread-locals
-            return await work()
         try:
-            return await self._in_background(work, until, 0.0)
-        except RuntimeError as error:  # as for a connection from another event loop
-            if type(error) is not RuntimeError:
+            await self.use(pool, use, until)
+        except Exception as error:  # an override may need the caller's thread
+            if isinstance(error, RedisError) or is_interrupt(error):
                 raise
-            raise ConnectionError(f"a pooled connection is unusable: {error}") from error
 
-    def start(self, work: Work) -> Callable[[], None]:
-        """Start `work` in the caller's context. Return a function that cancels it, unless it is a thread."""
-        if isinstance(driver := self._driver, AsyncDriver):
-            task = driver.start_task(work())
-            cancel = partial(driver.cancel, task)
-            self._cancels[cancel] = None
-            task.add_done_callback(lambda _: self._cancels.pop(cancel))
-            return cancel
-        if uwsgi.is_master():
-            run_in_background(work)
-        else:
-            start_daemon("resplock-io", partial(copy_context().run, run_in_background, work))
-        return lambda: None
-
-    async def _in_background[Result](
-        self, work: Callable[[], Awaitable[Result]], until: float, overrun_s: float
-    ) -> Result:
-        signal = self._driver.signal()
-        outcomes: list[Any] = []
-
-        async def run() -> None:
-            try:
-                outcomes.append(await work())
-            except Exception as error:  # noqa: BLE001 - the caller raises it
-                outcomes.append(error)
-            except BaseException as error:  # a cancellation, or SystemExit from a callback
-                outcomes.append(ConnectionError(f"the pool failed: {type(error).__name__}"))
-                raise
-            finally:
-                if not self._driver.is_closed:
-                    signal.set()
-
-        cancel = self.start(run)
-        try:
-            while not outcomes and clock() < until:
-                await signal.wait(until - clock())
-        finally:
-            # A canceled caller leaves the reply to arrive, or redis-py would close the connection.
-            if not (outcomes or self._driver.is_closed):
-                self._driver.call_later(max(until - clock(), 0.0) + overrun_s, cancel)
-        outcome = outcomes.pop() if outcomes else _timeout_error()
-        if isinstance(outcome, Exception):
-            raise outcome
-        result: Result = outcome
-        return result
-
-    async def _use[Result](
-        self, pool: Any, use: Callable[[Any, Ask], Awaitable[Result]], until: float
-    ) -> Result:
+    async def _use(self, pool: Any, use: Use, until: float) -> None:
         with tls.handshake(getattr(pool, "connection_class", None)):
             connection = await resolved(pool.get_connection())
         try:
-            return await use(connection, partial(self._ask, connection, pool.get_encoder(), until))
+            await use(connection, partial(self._ask, connection, pool.get_encoder(), until))
         finally:
             await resolved(pool.release(connection))
 
@@ -146,8 +127,12 @@ class Checkouts:
         except BaseException as error:
             await resolved(connection.disconnect())  # the reply may still arrive
             if isinstance(error, OSError) and not is_interrupt(error):
-                raise ConnectionError(f"a pooled connection failed: {error}") from error
+                raise _unusable_error(error) from error
             raise
+
+
+def _unusable_error(error: BaseException) -> ConnectionError:
+    return ConnectionError(f"a pooled connection failed: {error!r}")
 
 
 def _timeout_error() -> TimeoutError:

@@ -54,7 +54,7 @@ class PoolState(CheckedEndpoint):
         if hasattr(pool, "make_connection") and overrides(pool, "make_connection"):
             self.make_connection = weak_method(pool, "make_connection")
         self.process = process_key()
-        self.sessions: dict[tuple[Any, ...], Session] = {}
+        self.sessions: dict[tuple[Any, ...], CheckedSession] = {}
         """The sessions that use the pool, by driver and list of pools."""
         self.predecessors: list[Session] = []
         """The sessions of a pool that this one has replaced."""
@@ -88,7 +88,7 @@ class RuntimeBase:
         for each in self._clients:
             _check_client(each, self.is_async)
         self._pools = [(weakref.ref(each), pool_of(each)) for each in self._clients]
-        self._session: Session | None = None
+        self._session: CheckedSession | None = None
 
     def driver(self) -> Driver:
         raise NotImplementedError
@@ -98,7 +98,7 @@ class RuntimeBase:
         """Close the sessions of a pool, and return the result of redis-py's own `close`."""
         raise NotImplementedError
 
-    def session(self) -> Session:
+    def session(self) -> CheckedSession:
         """Return the session for the clients' current pools, in the caller's process and event loop."""
         session, driver = self._session, self.driver()
         for index, (reference, pool) in enumerate(self._pools):
@@ -147,22 +147,20 @@ class RuntimeBase:
             session = self.session()
             if self._clients:  # unlike background work, the application's call reopens its client
                 session.connections.is_closed = False
-            if isinstance(effect, Send):
-                return session.send(effect, self.task)
-            return session.wait(effect)
+            return session.perform(effect, self.task, self._clients)
         if isinstance(effect, Sleep):
             return self.sleep(effect.seconds)
         if isinstance(effect, LockMutex):
             return self.lock_mutex(effect.mutex)
         return effect.connection.receive(effect.args, effect.timeout_s)
 
-    def new_session(self, driver: Driver, states: list[PoolState]) -> Session:
+    def new_session(self, driver: Driver, states: list[PoolState]) -> CheckedSession:
         """Create a session, and clean up those that the application has left behind."""
         others = filter(None, (each() for each in driver.sessions.valuerefs()))
         orphans = [it for it in others if it.connections.pipelines and it.connections.is_orphaned]
         for each in orphans[:-ORPHANS_MAX]:
             each.close()
-        session: Session = CheckedSession(driver, states)
+        session = CheckedSession(driver, states)
         # A release that is in doubt still matters after a pool was replaced.
         for each in (*states[0].own_sessions(), *states[0].predecessors):
             if each.driver is driver:

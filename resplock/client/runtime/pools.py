@@ -5,7 +5,35 @@ from typing import Any
 
 from redis.exceptions import MaxConnectionsError
 
+from resplock.client.runtime.driver import resolved
+
 _inherited_streams: list[Any] = []
+
+
+class SingleConnection:
+    """The interface of a pool for a client that keeps one connection, as with `single_connection_client`."""
+
+    max_connections = 1
+
+    def __init__(self, client: Any) -> None:
+        self.mutex: Any = getattr(client, "single_connection_lock", None)
+        self.mutex = getattr(client, "_single_conn_lock", self.mutex)  # a pipeline has neither
+        self.connection_kwargs, self.get_encoder = (
+            client.get_connection_kwargs(),
+            client.get_encoder,
+        )
+        self._connections, self.pid = [client.connection], getattr(client.connection, "pid", None)
+
+    @property
+    def _available_connections(self) -> list[Any]:
+        return [] if self.mutex.locked() else self._connections
+
+    async def get_connection(self) -> Any:
+        await resolved(self.mutex.acquire())
+        return self._connections[0]
+
+    def release(self, _: Any) -> None:
+        self.mutex.release()
 
 
 def _idle(pool: Any) -> list[Any]:
@@ -27,10 +55,11 @@ def next_open_connection(pool: Any) -> Any:
     return top[0] if is_open and getattr(pool, "pid", None) in (None, os.getpid()) else None
 
 
-def is_exhausted(pool: Any) -> bool:
-    """Return whether all connections that the pool may create are in use."""
+def connections_if_full(pool: Any) -> list[Any]:
+    """Return a pool's connections if all that it may create are in use, and otherwise none."""
     created: Any = getattr(pool, "_connections", None) or getattr(pool, "_in_use_connections", ())
-    return not _idle(pool) and len(created) >= getattr(pool, "max_connections", 2**31)
+    is_full = not _idle(pool) and len(created) >= getattr(pool, "max_connections", 2**31)
+    return list(created) if is_full else []
 
 
 def is_exhaustion(error: Exception) -> bool:

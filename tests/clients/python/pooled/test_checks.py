@@ -20,9 +20,9 @@ from tests.clients.python.identities import (
 )
 from tests.clients.python.pools import DATABASE, fill_pool, selecting_pool, wrapping_pool
 from tests.clients.python.programs import Program, maybe_await
-from tests.clients.python.waiters import acquire_in_background
 from tests.framework.process import ServerProcess
 from tests.framework.proxy import Proxy, proxy
+from tests.framework.waiting import eventually
 
 pytestmark = pytest.mark.e2e
 
@@ -219,18 +219,87 @@ async def test_concurrent_first_acquires_are_all_rejected(server: ServerProcess,
     assert all(isinstance(each, RuntimeError) for each in outcomes), outcomes
 
 
-async def test_selected_connection_of_exhausted_pool_is_awaited(
+@pytest.mark.parametrize("is_asked", [False, True], ids=["select_seen", "connection_asked"])
+async def test_select_is_rejected_while_its_connection_is_busy(
+    server: ServerProcess, program: Program, name: str, is_asked: bool
+) -> None:
+    pool = program.module.BlockingConnectionPool(port=server.port, max_connections=1, timeout=None)
+    client = program.keep(program.module.Redis.from_pool(pool))
+    lock = program.lock(client, name)
+    await fill_pool(pool, 1)
+    if not is_asked:
+        await assert_locks_in(0, server, lock)
+    await maybe_await(client.select(3))
+    if is_asked:
+        await assert_rejected(server, lock, "pass db=3")
+    busy = await maybe_await(pool.get_connection())
+    await assert_rejected(server, lock, "pass db=3")
+    await maybe_await(pool.release(busy))
+
+
+@pytest.mark.parametrize("kind", ["default", "blocking", "wrapping"])
+async def test_lock_is_acquired_while_subscriptions_fill_pool(
+    server: ServerProcess, program: Program, name: str, kind: str
+) -> None:
+    settings = {"port": server.port, "max_connections": 100 if kind == "default" else 2}
+    if kind == "blocking":
+        pool = program.module.BlockingConnectionPool(**settings, timeout=None)
+    else:
+        pool = (
+            wrapping_pool(program, **settings)
+            if kind == "wrapping"
+            else program.module.ConnectionPool(**settings)
+        )
+    client = program.keep(program.module.Redis.from_pool(pool))
+    subscriptions = [client.pubsub() for _ in range(pool.max_connections)]
+    for each in subscriptions:
+        await maybe_await(each.subscribe(name))
+    await assert_locks_in(0, server, program.lock(client, name, retry_timeout=0))
+    for each in subscriptions:
+        await (each.aclose() if program.is_async else maybe_await(each.close()))
+
+
+async def test_selecting_override_is_not_skipped_while_pool_is_full(
     server: ServerProcess, program: Program, name: str
 ) -> None:
-    pool = program.module.BlockingConnectionPool(port=server.port, max_connections=1)
-    client = program.keep(program.module.Redis.from_pool(pool))
-    await maybe_await(client.select(3))
+    pool = selecting_pool(program, port=server.port, max_connections=1)
+    lock = program.lock(program.keep(program.module.Redis.from_pool(pool)), name, retry_timeout=0)
+    DATABASE.set(0)
+    await assert_locks_in(0, server, lock)
     busy = await maybe_await(pool.get_connection())
-    acquiring = asyncio.create_task(acquire_in_background(program, program.lock(client, name)))
-    assert not (await asyncio.wait([acquiring], timeout=0.1))[0]
+    DATABASE.set(3)
+    with pytest.raises(redis.ConnectionError):
+        await lock.acquire(blocking=False)
     await maybe_await(pool.release(busy))
-    with pytest.raises(RuntimeError, match="pass db=3"):
-        await acquiring
+    assert server.call("LOCK.GET", name) is None
+
+
+@pytest.mark.parametrize("is_late", [False, True], ids=["before_first_lock", "after_first_lock"])
+async def test_select_of_single_connection_client_is_rejected(
+    server: ServerProcess, program: Program, r: Any, name: str, is_late: bool
+) -> None:
+    single = program.keep(r.client())
+    lock = program.lock(single, name)
+    await maybe_await(single.ping())
+    if is_late:
+        await assert_locks_in(0, server, lock)
+    await maybe_await(single.select(3))
+    await assert_rejected(server, lock, "pass db=3")
+    await assert_locks_in(0, server, program.lock(r, name))
+    await maybe_await(single.select(0))
+    await assert_locks_in(0, server, lock)
+
+
+async def test_lock_is_acquired_while_single_connection_is_blocked(
+    server: ServerProcess, program: Program, name: str
+) -> None:
+    single = program.client(server.port, single_connection_client=True)
+    pop = functools.partial(single.blpop, f"{name}/list")
+    popping = asyncio.ensure_future(pop() if program.is_async else asyncio.to_thread(pop))
+    await asyncio.to_thread(eventually, lambda: b"cmd=blpop" in server.call("CLIENT", "LIST"))
+    await assert_locks_in(0, server, program.lock(single, name, retry_timeout=0))
+    server.call("RPUSH", f"{name}/list", "item")
+    assert (await popping)[1] == b"item"
 
 
 @pytest.mark.parametrize("tool", ["wrapt", "functools"])
@@ -330,12 +399,12 @@ async def test_wrapping_pool_fails_over_from_silent_node(
 async def test_silent_pooled_connection_does_not_fail_acquire(
     server: ServerProcess, program: Program, name: str
 ) -> None:
-    is_dropping = iter([True])
+    is_dropping = iter([False, True])  # the first is for the locks' own connection
 
-    def drop_first_check(chunk: bytes) -> bytes | None:
+    def drop_check(chunk: bytes) -> bytes | None:
         return b"" if chunk.endswith(b"HELLO\r\n") and next(is_dropping, False) else None
 
-    with proxy(server.port, drop_first_check) as port:
+    with proxy(server.port, drop_check) as port:
         client = program.client(port, socket_timeout=1)
         await maybe_await(client.ping())
         await assert_locks_in(0, server, program.lock(client, name, retry_timeout=0))
