@@ -5,6 +5,7 @@ text to `cli/options.py`. Precedence, from highest to lowest: flags, RESPLOCK_* 
 configuration file, defaults.
 """
 
+import re
 import socket
 from collections.abc import Collection
 from pathlib import Path
@@ -25,6 +26,11 @@ LogLevel: TypeAlias = Literal["debug", "info", "warning", "error"]
 LogFormat: TypeAlias = Literal["text", "json"]
 
 SENTINEL_NAME_DEFAULT = "resplock"
+SECRET_ADVICE = (
+    "generate one with `openssl rand -hex 32`, and give it to all nodes with --cluster-secret-file or "
+    "RESPLOCK_CLUSTER_SECRET"
+)
+_SECRET = re.compile(rf"[A-Za-z0-9+/=_.-]{{{limits.CLUSTER_SECRET_CHARACTERS_MIN},}}")
 
 
 class Settings(msgspec.Struct, frozen=True, kw_only=True):
@@ -68,6 +74,10 @@ class Settings(msgspec.Struct, frozen=True, kw_only=True):
     leader_lease: bool = False
     requirepass: str = ""
     users_file: Path | None = None
+    cluster_secret: str = ""
+    """The secrets that admit a node to the cluster, separated by commas or whitespace."""
+    allow_plaintext_peers: bool = False
+    """Whether a node with a cluster secret also admits peers without it."""
     protected_mode: bool = True
     maxclients: int = limits.CLIENTS_MAX
     maxmemory: int | None = None
@@ -140,6 +150,11 @@ class Settings(msgspec.Struct, frozen=True, kw_only=True):
         return tuple(dict.fromkeys((self.sentinel_name, SENTINEL_NAME_DEFAULT)))
 
     @property
+    def cluster_secrets(self) -> list[str]:
+        """The secrets that are in use. Certificates replace them."""
+        return [] if self.tls_cluster == "yes" else self.cluster_secret.replace(",", " ").split()
+
+    @property
     def tls_cluster_patterns(self) -> list[str]:
         """`tls_cluster_names`, split at commas and whitespace."""
         return self.tls_cluster_names.replace(",", " ").split()
@@ -173,6 +188,7 @@ def resolve_settings(
 
     Raises ConfigError if settings conflict.
     """
+    _check_cluster_secret(settings)
     if settings.cluster and settings.join:
         raise ConfigError(
             "--cluster bootstraps a new cluster, and --join adds a node to an existing one: "
@@ -200,6 +216,22 @@ def resolve_settings(
             f"{settings.port} + {PEER_PORT_OFFSET} is not a valid port: specify --peer-port"
         )
     return _check_distinct_ports(settings)
+
+
+def _check_cluster_secret(settings: Settings) -> None:
+    secrets = settings.cluster_secrets
+    if len(secrets) > limits.CLUSTER_SECRETS_MAX or not all(map(_SECRET.fullmatch, secrets)):
+        raise ConfigError(
+            f"--cluster-secret must be a list of at most {limits.CLUSTER_SECRETS_MAX} secrets, each of at "
+            f"least {limits.CLUSTER_SECRET_CHARACTERS_MIN} letters, digits or +/=_.- without quotes: "
+            f"{SECRET_ADVICE}"
+        )
+    # A cluster with a password has never been open, so the flag could only expose it.
+    if settings.allow_plaintext_peers and (settings.requirepass or not secrets):
+        raise ConfigError(
+            "--allow-plaintext-peers moves an open cluster to a cluster secret, so it needs a secret, and "
+            "cannot be used with --requirepass or --tls-cluster yes; see docs/security.md#adding-a-secret"
+        )
 
 
 def _resolve_unlisted(

@@ -5,6 +5,8 @@ passed as flags. Common settings are passed in the environment, to keep the pass
 """
 
 import asyncio
+import os
+import secrets
 import shlex
 import sys
 from pathlib import Path
@@ -70,7 +72,8 @@ def cluster(
 
     The nodes listen for clients on consecutive ports from --port, and for each other on those ports plus
     10000. Ctrl-C stops all nodes gracefully. If a node exits, this is reported and the others keep running.
-    The remaining options are the same as for `resplock serve`, and apply to every node.
+    The remaining options are the same as for `resplock serve`, and apply to every node. Unless they
+    include a cluster secret, one is generated in <data-dir>/cluster-secret.
     """
     try:
         members = [
@@ -80,7 +83,9 @@ def cluster(
     except ConfigError as error:
         raise click.UsageError(sources.explain(context, str(error)), context) from error
     try:
-        _check_cluster_size(data_dir, members)
+        needs_secret = not (is_tls or common["cluster_secret"])
+        secret_flags = [f"--cluster-secret-file={_make_secret(data_dir)}"] if needs_secret else []
+        _check_cluster_size(data_dir, members, secret_flags)
         certificates = _make_certificates(data_dir, members) if is_tls else None
     except (ResplockError, OSError) as error:
         click.echo(f"resplock: {error}", err=True)
@@ -88,8 +93,18 @@ def cluster(
     if certificates is not None:
         common |= certificates.settings
     common_flags = options.as_flags(context, common)
-    supervisor = Supervisor(members, data_dir, common, common_flags, certificates)
+    supervisor = Supervisor(members, data_dir, common, common_flags, secret_flags, certificates)
     sys.exit(asyncio.run(supervisor.run()))
+
+
+def _make_secret(data_dir: Path) -> Path:
+    """Return the file with the cluster secret, and create it if it does not exist. Raises OSError."""
+    path = (data_dir / "cluster-secret").absolute()
+    path.parent.mkdir(parents=True, exist_ok=True)
+    with open(path, "a", opener=lambda name, flags: os.open(name, flags, 0o600)) as file:
+        if not file.tell():
+            print(secrets.token_hex(), file=file)
+    return path
 
 
 def _make_certificates(data_dir: Path, members: list[ClusterNode]) -> DevCertificates:
@@ -101,7 +116,7 @@ def _make_certificates(data_dir: Path, members: list[ClusterNode]) -> DevCertifi
     return DevCertificates(directory)
 
 
-def _check_cluster_size(data_dir: Path, members: list[ClusterNode]) -> None:
+def _check_cluster_size(data_dir: Path, members: list[ClusterNode], flags: list[str]) -> None:
     """Reject a --nodes value that does not match the existing cluster in `data_dir`.
 
     Counting directories is not enough: a removed node may still have one, and a wiped node has none. A node
@@ -123,17 +138,17 @@ def _check_cluster_size(data_dir: Path, members: list[ClusterNode]) -> None:
     elif last == 1:
         advice = "For a larger cluster, use another --data-dir."
     else:
-        advice = _how_to_add(members[last], members[0].address, data_dir)
+        advice = _how_to_add(members[last], members[0].address, data_dir, flags)
     raise ConfigError(
         f"{data_dir} contains a {last}-node cluster, which --nodes={requested} cannot resize. Start it "
         f"with --nodes={last}. {advice}"
     )
 
 
-def _how_to_add(new: ClusterNode, seed: Address, data_dir: Path) -> str:
+def _how_to_add(new: ClusterNode, seed: Address, data_dir: Path, flags: list[str]) -> str:
     node_flags = ["--node-id", new.id, "--host", new.address.host, "--port", str(new.address.port)]
     join_flags = ["--data-dir", str(data_dir / new.id), "--join", seed.client_address]
-    command = shlex.join(["resplock", "serve", *node_flags, *join_flags])
+    command = shlex.join(["resplock", "serve", *node_flags, *join_flags, *flags])
     return (
         f"Then add {new.id}: run `{command}`, and send `RAFT.ADD {new.id} {new.address.client_address}` to "
         f"any node. After that, --nodes={new.id[1:]} starts it too."

@@ -37,12 +37,14 @@ class Supervisor:
         data_dir: Path,
         common: Mapping[str, Any],
         common_flags: Sequence[str],
+        node_flags: Sequence[str],
         certificates: DevCertificates | None = None,
     ) -> None:
         """Create a supervisor.
 
         common: the settings that all nodes share, by name.
         common_flags: the same settings as flags, for messages.
+        node_flags: more flags for all nodes, which contain no secret.
         certificates: the certificates for nodes and clients, or None for no TLS.
         """
         self._certificates = certificates
@@ -50,6 +52,7 @@ class Supervisor:
         self._data_dir = data_dir
         self._common = common
         self._common_flags = common_flags
+        self._node_flags = node_flags
         self._children: dict[str, NodeProcess] = {}
         self._stopping = asyncio.Event()
 
@@ -82,6 +85,7 @@ class Supervisor:
         for member in self._members:
             directory = self._data_dir / member.id
             args = ["--node-id", member.id, "--cluster", all_nodes, "--data-dir", str(directory)]
+            args += self._node_flags
             if self._certificates is not None:
                 # Port 0 disables the plaintext listener, so that TLS can use the member's client port.
                 args += ["--port", "0", "--tls-port", str(member.address.port)]

@@ -172,7 +172,7 @@ class ClusterStatus:
 
     @property
     def peer_port_warning(self) -> str:
-        """Why the password does not protect some node's peer port; otherwise empty."""
+        """Why an operator must close some node's peer port; otherwise empty."""
         warnings = (status["peer_port_warning"] for status in self._up)
         return next(filter(None, warnings), "")
 

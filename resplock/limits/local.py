@@ -403,8 +403,10 @@ PEER_PENDING_HANDSHAKES_MAX: Final = 32
 """Accepted peer connections that await their handshake. The oldest is closed to admit a new one."""
 PEER_NON_MEMBERS_MAX = 16
 """Connected servers that are not cluster members, such as nodes that are about to be added."""
-PEER_PASSWORDS_MAX: Final = 16
-"""Administrators' passwords that admit a node to the cluster. Each costs a key derivation at startup."""
+CLUSTER_SECRETS_MAX: Final = 4
+"""Cluster secrets that a node accepts. A dialer tries them in turn."""
+CLUSTER_SECRET_CHARACTERS_MIN: Final = 32
+"""The length of a cluster secret: 128 bits in hexadecimal."""
 PEERS_QUERIED_MAX: Final = 64
 """Nodes that are queried to identify an unknown server; enough for the largest expected cluster."""
 PEER_QUERY_INTERVAL_MS: Final = 1_000

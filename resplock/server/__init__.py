@@ -20,7 +20,7 @@ from `clients` to `engine`, which persists it with `disk`. The reply returns thr
 
     client_service   connects the parts that serve clients
     health           whether the node can serve, and advice for the operator
-    peer_protection  protects the peer port with the administrators' passwords
+    peer_protection  decides whether the peer port may admit plaintext peers
     preflight        preflight checks for `serve --check`
     datadir_watcher  takes a node out of service after its data directory was deleted
     reload           reloads settings on SIGHUP

@@ -68,6 +68,10 @@ class ClientService:
         # must not overwrite the marker.
         if self._is_open:
             self._enforcement.on_users_changed()
+        if (
+            protection := self._context.protection
+        ) and self._context.engine.node.table.users.changed_at:
+            protection.on_users()
 
     def poll(self) -> None:
         """Publish leader changes, and update the users and the health state. Call this on every tick."""

@@ -1,7 +1,7 @@
 """Handle files that are deleted from the data directory of a running node.
 
 I/O layer. A file that the next start needs is written again if the node has its contents in memory: the
-identity, the cluster file, the peer keys, the current snapshot and RocksDB's write-ahead log.
+identity, the cluster file, the current snapshot and RocksDB's write-ahead log.
 
 Any other file of the log cannot be replaced, and neither can the whole directory. The node's writes would
 then be lost at its next start, so it must neither vote nor acknowledge entries. It transfers leadership and

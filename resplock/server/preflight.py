@@ -19,7 +19,6 @@ from resplock.config import Settings
 from resplock.errors import ConfigError, DirectoryInUse, ResplockError, StorageError
 from resplock.node.messages import decode, encode
 from resplock.raft.entries import Member
-from resplock.server import peer_protection
 from resplock.server.clients.access_control.access import DEFAULT_USER
 from resplock.server.clients.access_control.auth import requirepass_warning
 from resplock.server.clients.ports import bind_ports
@@ -32,9 +31,9 @@ from resplock.server.disk.files import NOT_PERMITTED, exists, storage_errors, sy
 from resplock.server.disk.small_files import CLUSTER, IDENTITY, USERS, verify
 from resplock.server.disk.space import INODES_MIN, disk_space
 from resplock.server.membership import bootstrap, peer_port
+from resplock.server.peer_protection import PeerProtection
 from resplock.server.peers import HandshakeRejected, Hello, Identity, Peers, Unreachable
 from resplock.server.peers.handshake import ConnectionKind, RejectionCode, clock_skew_ms, hello
-from resplock.server.peers.keyring import Keyring
 from resplock.server.process.memory_limit import configured_limit
 from resplock.server.tls import TlsReloader
 from resplock.types import NodeId
@@ -71,22 +70,18 @@ async def check(settings: Settings) -> list[PreflightResult]:
         bootstrap.check_rejoin_options(settings, _read_cluster(settings))
     except ConfigError as error:
         found.append(PreflightResult("membership", str(error), is_problem=True))
-    keyring, risk = Keyring(), ""
+    peers = _peers(settings, tls)
     try:
-        if not directory.is_problem:
-            # In a running node's container, its data directory may be the only writable one.
-            scratch = settings.data_dir if is_running else None
-            keyring = await peer_protection.load_keyring(settings, scratch)
-            peer_protection.check_protected(settings, _read_cluster(settings), keyring)
-            risk = _peer_port_risk(settings, keyring)
+        has_users = not directory.is_problem and USERS.read(settings.data_dir) is not None
+        protection = PeerProtection(peers, settings, _read_cluster(settings), has_users=has_users)
     except (ConfigError, StorageError) as error:
         return [*found, PreflightResult("peer port", str(error), is_problem=True)]
     # A running node occupies its own ports.
     if not is_running:
         found.append(await _check_ports(settings, tls))
-    found += await _check_peers(settings, tls, keyring)
+    found += await _check_peers(settings, peers)
     warnings = [
-        risk,
+        protection.warning,
         tls.strict_warning,
         await peer_port.loopback_warning(settings),
         *size_warnings(settings, DiskBudget.of(settings)),
@@ -176,18 +171,6 @@ def _check_disk_space(settings: Settings) -> PreflightResult:
     return PreflightResult("disk space", text, is_problem=is_full or space.lacks_inodes)
 
 
-def _peer_port_risk(settings: Settings, keyring: Keyring) -> str:
-    """Return why the peer port is open, or will be. Raises StorageError."""
-    cluster = _read_cluster(settings)
-    if keyring.password_keys and not cluster.cluster_id:
-        return ""  # the port closes when the node enters its cluster
-    has_users = USERS.read(settings.data_dir) is not None
-    is_exposed = peer_protection.is_exposed(settings, cluster)
-    return peer_protection.describe_risk(
-        settings, keyring, (), needs_protection=has_users or is_exposed
-    )
-
-
 async def _check_ports(settings: Settings, tls: TlsReloader) -> PreflightResult:
     """Check that the ports are free, by briefly binding all of them at once."""
     cluster = _read_cluster(settings)
@@ -208,13 +191,8 @@ async def _check_ports(settings: Settings, tls: TlsReloader) -> PreflightResult:
     return PreflightResult("ports", "free")
 
 
-async def _check_peers(
-    settings: Settings, tls: TlsReloader, keyring: Keyring
-) -> list[PreflightResult]:
+async def _check_peers(settings: Settings, peers: Peers) -> list[PreflightResult]:
     """Probe the nodes named in the settings and the data directory, and the members that they report."""
-    peers = _peers(settings, tls)
-    peers.security.keyring = keyring
-    peers.security.is_newcomer = not _read_cluster(settings).cluster_id
     found: list[PreflightResult] = []
     probed = {settings.node_id}
     waiting = dict(_known_nodes(settings))
@@ -260,7 +238,7 @@ async def _probe(peers: Peers, id: str, address: str) -> tuple[PreflightResult, 
     try:
         reply = await peers.probe(host, port, None if id == address else id)
     except Unreachable as error:
-        if isinstance(error, HandshakeRejected) and error.rejection.code == RejectionCode.PASSWORD:
+        if isinstance(error, HandshakeRejected) and error.rejection.code == RejectionCode.SECRET:
             return PreflightResult(subject, str(error), is_problem=True), None
         return PreflightResult(subject, f"unreachable: {error}"), None
     ahead_ms = clock_skew_ms(own_hello, reply, unix_ms())

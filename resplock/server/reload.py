@@ -21,6 +21,8 @@ _ADJUSTABLE = ("leader_priority", "log_level", "maxclients", "maxmemory", "timeo
 RELOADABLE = (
     *_ADJUSTABLE,
     "requirepass",
+    "cluster_secret",
+    "allow_plaintext_peers",
     *(name.replace("-", "_") for name in tls_settings.MUTABLE),
 )
 """The settings that a reload applies. All others require a restart."""
@@ -59,15 +61,18 @@ class Reloader:
         values = {
             name: found[name] for name in RELOADABLE if name in changed or name not in _ADJUSTABLE
         }
-        if self.context.tls is not None:
-            try:
-                self.context.tls.reload(replace(self._settings, **values))
-            except ConfigError as error:
-                logger.error(
-                    "settings not reloaded, the current ones and the certificate in use stay in effect",
-                    reason=str(error),
-                )
-                return
+        reloaded = replace(self._settings, **values)
+        try:
+            if self.context.protection is not None:
+                self.context.protection.check(reloaded)
+            if self.context.tls is not None:
+                self.context.tls.reload(reloaded)
+        except ConfigError as error:
+            logger.error(
+                "settings not reloaded, the current ones and the certificate in use stay in effect",
+                reason=str(error),
+            )
+            return
         self._apply(values)
         logger.warning(
             "settings reloaded",
@@ -81,6 +86,8 @@ class Reloader:
         self._settings = replace(self._settings, **values)
         context.change_settings(values)
         context.clients.auth.set_password(context.settings.requirepass)
+        if context.protection is not None:
+            context.protection.apply(context.settings)
         if "leader_priority" in values:
             context.engine.node.priorities.set_priority(values["leader_priority"])
         if "log_level" in values:

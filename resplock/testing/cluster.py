@@ -1,5 +1,6 @@
 """A throwaway cluster of real resplock processes on the loopback interface, with fault injection."""
 
+import secrets
 import shutil
 import signal
 import socket
@@ -130,10 +131,13 @@ class Cluster:
                 # Linux lets a server listen on a reserved port, so the port stays reserved across restarts.
                 self._cleanup.push(reservations.pop_all())
         members = ",".join(f"{id}={_HOST}:{port}@{peer}" for id, (port, peer) in ports.items())
+        secret = {"cluster_secret": secrets.token_hex()}
+        if "cluster_secret_file" in self._settings:
+            secret.clear()
         for id, (port, peer_port) in ports.items():
             addresses = {"port": port, "peer_port": peer_port}
             membership = {"cluster": members} if self._size > 1 else {}
-            settings = {**self._settings, **addresses, **membership}
+            settings = {**secret, **self._settings, **addresses, **membership}
             self._nodes.append(Node(id, port, settings, launcher, self._cleanup))
         for node in self._nodes:
             node._launch()

@@ -4,6 +4,7 @@ The `wait_*` methods and `leader` poll RAFT.STATUS with a short timeout, because
 or partitioned.
 """
 
+import secrets
 import shutil
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
@@ -18,6 +19,8 @@ from tests.framework.wire import ConnectionClosed, ErrorReply, by_field
 ELECTION_TIMEOUT_MS = 500
 STATUS_TIMEOUT_S = 1.0
 """The time after which a node that does not reply counts as unavailable."""
+SECRET = secrets.token_hex()
+"""The cluster secret of all clusters of this process, unless a test chooses another or none."""
 VOTERS = ("leader", "follower", "candidate")
 
 type Status = dict[str, Any]
@@ -99,17 +102,20 @@ class Cluster:
         *options: str,
         hosts: Mapping[str, str] | None = None,
         through: Mapping[str, Sequence[str]] | None = None,
+        secret: str = SECRET,
     ) -> None:
         """Configure a cluster of `size` nodes, without starting it.
 
         options: additional flags for every node.
         hosts, through: each node's address and command prefix, by ID (see `ServerProcess`). By default, nodes
         run on 127.0.0.1.
+        secret: the cluster secret. Without one, the nodes use plaintext, which 0.12.0 also supports.
         """
         self.directory = directory
         self.options = (f"--election-timeout-ms={ELECTION_TIMEOUT_MS}", *options)
         self.nodes: dict[str, ClusterNode] = {}
         self._ports = Ports()
+        self.secret = secret
         self._hosts = hosts or {}
         self._through = through or {}
         for number in range(1, size + 1):
@@ -128,6 +134,7 @@ class Cluster:
             through=self._through.get(id, ()),
         )
         node.options = (f"--node-id={id}", *self.options)
+        node.secret = self.secret
         self.nodes[id] = node
         return node
 

@@ -147,6 +147,8 @@ class ServerProcess(Process):
         self.through = through
         self.host = host
         self.port = port
+        self.secret = ""
+        """The cluster secret for the next start."""
         self.start_line = ""
         self.user = "default"
         self.password = ""
@@ -176,6 +178,7 @@ class ServerProcess(Process):
     def spawn(self) -> None:
         """Start the process without waiting for it to be ready."""
         assert self._process is None, "the server is already running"
+        secret = {"RESPLOCK_CLUSTER_SECRET": self.secret} if self.secret else {}
         with self.log_file.open("a") as log:
             self._process = spawn(
                 [
@@ -187,7 +190,7 @@ class ServerProcess(Process):
                     *self.options,
                 ],
                 cwd=self.directory,
-                settings=self.settings,
+                settings={**secret, **(self.settings or {})},
                 stdout=None,
                 stderr=log,
             )

@@ -8,7 +8,7 @@ import re
 from pathlib import Path
 
 _SECRET = re.compile(
-    rb"\0--[a-z-]*pass(?:word)?[\0=]([^\0]+)"  # --requirepass, --password, --key-pass and so on
+    rb"\0--[a-z-]*(?:pass|password|secret)[\0=]([^\0]+)"  # --requirepass, --cluster-secret and so on
     rb"|(?i:rediss?)://([^\0]+)@"
     rb"|[?&](?:ssl_)?password=([^\0&]+)"
 )

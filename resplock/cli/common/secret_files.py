@@ -18,12 +18,17 @@ from resplock.system.text_files import decode
 type Callback = Callable[[click.Context, click.Parameter, Any], Any]
 
 
-def read_secret(path: Path) -> str:
-    """Return the secret in a file, without a byte order mark or trailing newlines. Raises ConfigError."""
+def read_secret(path: Path, *, is_list: bool = False) -> str:
+    """Return the secret in a file, without a byte order mark or trailing newlines. Raises ConfigError.
+
+    is_list: whether the file may have several secrets, which whitespace separates.
+    """
     try:
         text = decode(path, path.read_bytes()).rstrip("\n")
     except OSError as error:
         raise ConfigError(f"cannot read {path}: {error.strerror}") from error
+    if is_list:
+        text = " ".join(text.split())
     if not text:
         raise ConfigError(f"{path} is empty")
     if "\n" in text:
@@ -48,7 +53,7 @@ def or_from(companion: str) -> Callback:
     return callback
 
 
-def into(name: str) -> Callback:
+def into(name: str, *, is_list: bool) -> Callback:
     """Return the callback for a file option, which stores the file's secret in the option `name`."""
 
     def callback(context: click.Context, parameter: click.Parameter, path: Path | None) -> None:
@@ -57,7 +62,7 @@ def into(name: str) -> Callback:
         if _is_given(context, name):
             raise _both(context, parameter, name)
         try:
-            context.params[name] = read_secret(path)
+            context.params[name] = read_secret(path, is_list=is_list)
         except ConfigError as error:
             raise click.BadParameter(f"{error}.", context, parameter) from error
         context.set_parameter_source(name, ParameterSource.COMMANDLINE)

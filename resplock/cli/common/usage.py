@@ -35,7 +35,7 @@ _NEEDLESS_REDIS_NAMES = {
             "every write is synced to disk, in data-dir",
         ),
         ("min-replicas-to-write min-replicas-max-lag", "every write needs a quorum"),
-        ("masterauth masteruser", "nodes authenticate each other with requirepass or their users"),
+        ("masterauth masteruser", "nodes authenticate each other with cluster-secret"),
         ("notify-keyspace-events", "keyspace events are always on"),
         ("databases", f"there are always {DATABASES} databases"),
         (

@@ -94,8 +94,8 @@ COMMANDS = (
           have not been off the `--cluster` list of all members since their removal.
         - links (array): A map for this node's link to each other node: `id`, `connected` and `last_error`.
         - cluster_id (bulk string or nil): The ID of this node's cluster, or nil if it has not joined one.
-        - peer_port_warning (bulk string): Why the cluster's password does not protect this node's peer port,
-          or why no new node can join. Otherwise empty.
+        - peer_port_warning (bulk string): Why this node's peer port is open to nodes without the cluster
+          secret, if an operator must close it. Otherwise empty.
         - token_warning (bulk string): A warning if the fencing tokens are microseconds, and this node lacks
           `--initial-token clock`. Otherwise empty.
     """),

@@ -97,22 +97,6 @@ class MembershipClaim(msgspec.Struct, frozen=True):
     peer_address: str
 
 
-class PeerKeys(msgspec.Struct, frozen=True):
-    """The contents of the `peer-keys` file; see `resplock.server.peers.keyring`."""
-
-    own: str = ""
-    """This server's random private key."""
-    members: dict[str, str] = {}
-    """The other members' public keys, by node ID."""
-    replicated: tuple[str, ...] = ()
-    """The keys of the administrators in the state machine, for the time until a restart has caught up."""
-    revoked: tuple[str, ...] = ()
-    """The keys of the passwords in this node's settings that the state machine overrides."""
-    is_closed: bool = False
-    format: int = 1
-    crc32: int = 0
-
-
 class Watermarks(msgspec.Struct, frozen=True):
     """The contents of the `marks` file."""
 

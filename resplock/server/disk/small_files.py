@@ -24,7 +24,6 @@ from resplock.server.disk.file_contents import (
     ClusterFile,
     Identity,
     MembershipClaim,
-    PeerKeys,
     Provenance,
     Watermarks,
 )
@@ -146,11 +145,6 @@ MARKS = SmallFile[Watermarks](
     _checked_json(Watermarks, 1),
     "Delete it once the other nodes have a leader, or if none of them was restored from a disk image.",
 )
-PEER_KEYS = SmallFile[PeerKeys](
-    "peer-keys",
-    _checked_json(PeerKeys, 1),
-    "Delete it, and start the node with an administrator's password in --requirepass or --users-file.",
-)
 CLAIMED = SmallFile[MembershipClaim](
     "claimed",
     (_line, msgspec.json.Decoder(MembershipClaim).decode),
@@ -194,7 +188,7 @@ DAMAGE = SmallFile[str](
 )
 
 FILES: tuple[SmallFile[Any], ...] = (
-    *(IDENTITY, CLUSTER, PROVENANCE, MARKS, PEER_KEYS, CLAIMED, STALE),
+    *(IDENTITY, CLUSTER, PROVENANCE, MARKS, CLAIMED, STALE),
     *(PROMISE, UNAPPLIED, USERS, DISCARD, COPIED, DAMAGE),
 )
 

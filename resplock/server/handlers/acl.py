@@ -151,6 +151,8 @@ def acl_setuser(context: ServerContext, connection: Connection, call: LocalCall)
     name, words = call.values["username"], call.values["rules"]
     if any(byte in b" \t\n\v\f\r\0" for byte in name):
         raise CommandError("Usernames can't contain spaces or null characters")
+    if context.protection is not None:
+        context.protection.check_user_change()
     auth = context.clients.auth
 
     def change() -> Operation:

@@ -30,6 +30,7 @@ from resplock.server.health import (
 )
 from resplock.server.membership.auto_join import AutoJoin
 from resplock.server.membership.departures import Departures
+from resplock.server.peer_protection import PeerProtection
 from resplock.server.peers import Hello, Identity, LinkStatus
 from resplock.server.process.memory_limit import set_limit
 from resplock.server.process.tasks import raise_task_error
@@ -129,8 +130,7 @@ class ServerContext:
     disk_budget: DiskBudget = field(default_factory=DiskBudget)
     auto_join: AutoJoin | None = None
     departures: Departures | None = None
-    peer_port_warning: str = ""
-    """Why the peer port is open, or admits no new node; see `peer_protection`."""
+    protection: PeerProtection | None = None
     rate: Rate = field(init=False)
     """The command rate of this node's clients."""
     topology: Topology = field(init=False)

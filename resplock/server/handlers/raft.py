@@ -85,7 +85,7 @@ def raft_status(context: ServerContext, connection: Connection, _: LocalCall) ->
         "blocked_ids": list(blocked_ids(context.engine.node.applier.applied_configuration)),
         "links": [_link_status(context, node.id) for node in view.others],
         "cluster_id": (context.peers.identity.cluster_id or None) if context.peers else None,
-        "peer_port_warning": context.peer_port_warning,
+        "peer_port_warning": context.protection.warning if context.protection else "",
         "token_warning": _token_warning(context),
     }
 

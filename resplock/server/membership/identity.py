@@ -52,14 +52,13 @@ class OwnIdentity:
     async def open_peer_port(self, *, is_empty: bool) -> None:
         """Open the peer port. is_empty: whether this node has never stored an entry or a vote.
 
-        The port may have no password, so it accepts peers on other machines only if the settings or the
+        The port may be open, so it accepts peers on other machines only if the settings or the
         cluster file call for peers. A standalone node still inspects incoming handshakes, to detect a
         cluster that lists it as a member.
         """
         settings, peers = self._settings, self._peers
         wants_peers = peer_port.expects_peers(settings, self.cluster)
         peers.is_local_only = not wants_peers
-        peers.security.is_newcomer = not self.cluster.cluster_id
         known_port = peer_port.advertised_port(settings, self.cluster)
         port = settings.peer_port_for(known_port)
         try:
@@ -103,8 +102,6 @@ class OwnIdentity:
             self.current.empty,
             report_waiting,
         )
-        if cluster.cluster_id and not self.cluster.cluster_id:
-            self._peers.security.enter_cluster(is_founder=bool(cluster.initial))
         self.cluster = cluster
         self.current = replace(
             self.current, cluster_id=cluster.cluster_id, initial=cluster.initial, empty=False
@@ -115,7 +112,6 @@ class OwnIdentity:
         """Persist the ID of the cluster that has added this node."""
         self.persist_cluster(ClusterFile(cluster_id, (), self.current.member))
         self.current = replace(self.current, cluster_id=cluster_id)
-        self._peers.security.enter_cluster(is_founder=False)
 
     def persist_voter_count(self, voters: int) -> None:
         """Persist the number of voters, so that the next start knows whether the data is replicated."""

@@ -156,10 +156,12 @@ class Membership:
             if (
                 provenance.awaits_claims or rivals.ignored_id
             ) and self._settings.host not in LOOPBACK_HOSTS:
+                peers.hears_all_claims = provenance.awaits_claims
                 with contextlib.suppress(TimeoutError):
                     # The members of such a cluster redial at least this often.
                     async with asyncio.timeout(limits.PEER_BACKOFF_MS_MAX / 1000):
                         await conflicts.confirmed.wait()
+                peers.hears_all_claims = False
         self._provenance.mark_claims_awaited()
 
     def poll(self) -> None:

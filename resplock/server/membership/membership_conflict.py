@@ -8,8 +8,9 @@ restarts. For this detection, a standalone node listens on its peer port, but it
 processes on its own machine and with nodes that it has added.
 
 With TLS, the probed server must present the same certificate as the sender. A client, whose certificate is
-not valid for servers, therefore cannot halt a node, even by pointing it to another cluster. A node with a
-password hears claims only from a cluster that shares it.
+not valid for servers, therefore cannot halt a node, even by pointing it to another cluster. Unless its port
+is open, a node hears a claim that is not authenticated only during its first start, so that no stranger can
+halt a node that has served.
 
 Two kinds of node are exempt: a restored node, whose old cluster may still exist, and a node that was started
 with --alone. A claim by the cluster that --ignore-cluster names is dropped at startup, and counts again only
@@ -128,13 +129,13 @@ class MembershipConflictDetector:
 
     async def _check(self, claim: MembershipClaim, certificate: Certificate | None) -> None:
         """Probe the claimant, and accept or clear the claim according to the member list in its reply."""
+        hears_all = self._peers.hears_all_claims or self._peers.security.is_open
         try:
             host, port = split_host(claim.peer_address)
             reply = await self._peers.probe(host, port, claim.node, certificate)
         except HandshakeRejected as error:
-            # A closed port confirms nothing. If this one is open, anyone could forge the confirmation anyway.
-            is_open = not self._peers.security.keyring.is_closed
-            if error.rejection.code == RejectionCode.PASSWORD and is_open:
+            # Without the claimant's secret, this node can get no better confirmation.
+            if error.rejection.code == RejectionCode.SECRET and hears_all:
                 self._accept(claim)
             return
         except Unreachable, ValueError:

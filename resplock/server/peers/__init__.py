@@ -9,8 +9,7 @@ I/O layer.
     listener       the peer port
     stream         one TCP connection
     security       TLS between nodes
-    keyring        the keys that protect the peer port if there are no certificates
-    password_tls   builds TLS contexts from those keys
+    cluster_secret builds TLS contexts from the cluster secret
     known_nodes    decides whether a certificate belongs to a node
     framing        splits the byte stream into frames
     handshake      the handshake, which identifies a peer and accepts or rejects it
@@ -18,7 +17,7 @@ I/O layer.
     snapshots      sends and receives snapshot files
 
 This package does not decide membership, or which of two servers with the same ID is the member. It only
-reports which server has connected. While the peer port is open (see `keyring`), any process that can
+reports which server has connected. While the peer port is open (see `security`), any process that can
 reach it is trusted as a node.
 """
 

@@ -196,16 +196,6 @@ async def dial_member(peers: Peers, member: Member, kind: ConnectionKind) -> tup
     return await _dial(peers, member, await _resolve(peers, member), kind, session=0)
 
 
-async def authenticates(peers: Peers, member: Member) -> bool:
-    """Return whether a member replies to a probe over TLS."""
-    try:
-        stream, _ = await dial_member(peers, member, ConnectionKind.PROBE)
-    except Unreachable:
-        return False
-    stream.close("probed")
-    return stream.tls is not None
-
-
 async def probe_member(peers: Peers, member: Member) -> Hello:
     """Return the handshake of the process at a member's address. Raises Unreachable."""
     return await peers.probe(*_split_address(member), member.id)

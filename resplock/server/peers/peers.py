@@ -146,6 +146,8 @@ class Peers:
         """Called with a handshake that is addressed to this node but comes from another cluster, and with the
         sender's certificate.
         """
+        self.hears_all_claims = False
+        """Whether `on_foreign_cluster` is also called for a sender that has not authenticated."""
         self.on_probe: Callable[[Hello], JoinReport | Rejection | None] = _report_nothing
         """Returns the report for the reply to a probe, or the reason to reject the probe."""
         self._retired = ""
@@ -223,8 +225,6 @@ class Peers:
         for id, member in sorted(found.items()):
             self._ensure_dialer(id, member)
         self._members = found
-        if members:  # a node that has lost its log still knows its peers
-            self.security.keyring.keep_pins(found)
 
     def retire(self, reason: str) -> None:
         """Close all links permanently. Peers that connect later are rejected with `reason`."""
@@ -384,17 +384,12 @@ class Peers:
                 stream, peer_hello, destination.host, id, certificate
             )
 
-        stream, peer_hello = await self.security.dial(destination, own_hello, check_certificate)
-        if peer_hello.server.id == id:
-            self._pin(stream, peer_hello)
-        return stream, peer_hello
+        return await self.security.dial(destination, own_hello, check_certificate)
 
     def hello(self, kind: ConnectionKind, meant_for: str = "", session: int = 0) -> Hello:
         """Return this node's current handshake message."""
         log = self.events.log_report() if self.is_open else None
-        return handshake.hello(
-            self.identity, kind, meant_for, session, log, self.security.keyring.is_closed, unix_ms()
-        )
+        return handshake.hello(self.identity, kind, meant_for, session, log, unix_ms())
 
     def link(self, id: NodeId) -> Link:
         """Return the link to a peer, creating it if necessary. The link may be down."""
@@ -442,6 +437,8 @@ class Peers:
         """
         rejection = self.security.admit(stream, peer_hello)
         if rejection is not None:
+            if self.hears_all_claims:
+                self._report_if_foreign(stream, peer_hello)
             return self._with_cause(rejection, peer_hello)
         if peer_hello.kind is ConnectionKind.PROBE:
             return self._reply_to_probe(stream, peer_hello)
@@ -451,17 +448,10 @@ class Peers:
             return Rejection(RejectionCode.NOT_READY, f"{self.identity.member.id} is starting")
         rejection = self.check_hello(peer_hello)
         if rejection is not None:
-            if (
-                rejection.code == RejectionCode.CLUSTER
-                and peer_hello.meant_for == self.identity.member.id
-            ):
-                # Another cluster takes this node for its member, so this node may have lost its disk.
-                self.on_foreign_cluster(peer_hello, stream.certificate)
+            self._report_if_foreign(stream, peer_hello)
             return rejection
         if peer_hello.is_closed and stream.tls is None:
-            return handshake.NO_SHARED_PASSWORD
-        if self.security.is_deciding and stream.tls is None:
-            return Rejection(RejectionCode.NOT_READY, f"{self.identity.member.id} is starting")
+            return handshake.NO_SHARED_SECRET
         if self._withholds_links:
             return Rejection(
                 RejectionCode.NOT_READY,
@@ -482,14 +472,23 @@ class Peers:
             return rejection
         # A node that waits to be added joins the cluster of the first member that connects.
         if not self.identity.cluster_id:
-            self._adopt_cluster(stream, peer_hello)
+            self._adopt_cluster(peer_hello.cluster_id)
         if peer_hello.kind is ConnectionKind.SNAPSHOT:
             return self.on_snapshot_stream(stream, peer_hello)
         return self._accept(stream, peer_hello)
 
+    def _report_if_foreign(self, stream: Stream, peer_hello: Hello) -> None:
+        """Report if another cluster takes this node for its member: this node may have lost its disk."""
+        me = self.identity
+        if peer_hello.meant_for == me.member.id and me.cluster_id not in (
+            "",
+            peer_hello.cluster_id,
+        ):
+            self.on_foreign_cluster(peer_hello, stream.certificate)
+
     def _with_cause(self, rejection: Rejection, peer_hello: Hello) -> Rejection:
-        """Tell a prober without the password whether this node serves another cluster."""
-        if rejection == handshake.NO_SHARED_PASSWORD and peer_hello.kind is ConnectionKind.PROBE:
+        """Tell a prober without the secret whether this node serves another cluster."""
+        if rejection == handshake.NO_SHARED_SECRET and peer_hello.kind is ConnectionKind.PROBE:
             report = self.on_probe(peer_hello)
             if isinstance(report, JoinReport):
                 return handshake.probe_rejection(peer_hello, self.identity.cluster_id, report)
@@ -514,10 +513,7 @@ class Peers:
                 duplicate_at=stream.host,
             )
 
-    def _adopt_cluster(self, stream: Stream, peer_hello: Hello) -> None:
-        cluster_id = peer_hello.cluster_id
-        if stream.tls is not None and peer_hello.is_closed:
-            self.security.keyring.close()  # this node may not know a member to dial for a long time
+    def _adopt_cluster(self, cluster_id: str) -> None:
         logger.info("joined a cluster", cluster=cluster_id)
         self.events.adopt_cluster(cluster_id)
         self.identity = msgspec.structs.replace(self.identity, cluster_id=cluster_id)
@@ -567,20 +563,11 @@ class Peers:
             if session is not None:
                 session.end("the peer reconnected")
             session = fresh
-        if link.dialed is None:  # otherwise the process at the member's address has the say
-            self._pin(stream, peer_hello)
         stream.send(handshake.encode(self.hello(peer_hello.kind)))
         session.attach(peer_hello.kind, stream)
         return None
 
     # --- internals -------------------------------------------------------------------------------
-
-    def _pin(self, stream: Stream, peer_hello: Hello) -> None:
-        """Remember an authenticated member's own key, so that its links outlive every password."""
-        id = peer_hello.server.id
-        is_member = id in self._members and peer_hello.cluster_id == self.identity.cluster_id
-        if is_member and stream.peer_key:
-            self.security.keyring.pin(id, stream.peer_key)
 
     def _queue(self, stream: Stream, payload: bytes) -> None:
         queue = stream.queue

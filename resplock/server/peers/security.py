@@ -1,25 +1,24 @@
-"""TLS between nodes: with certificates, according to --tls-cluster, or with the keys of a `Keyring`.
+"""TLS between nodes: with certificates, according to --tls-cluster, or with the cluster secret.
 
 I/O layer. A port accepts the transports of its mode, and a dialer tries them in this order:
 
-| Mode | Certificates | Keys, if the node has any | Plaintext |
+| Mode | Certificates | The cluster secret, if any | Plaintext |
 | --- | --- | --- | --- |
-| `no` | | yes | while the port is open |
-| `optional` | yes | yes | while the port is open |
+| `no` | | yes | if the port is open |
+| `optional` | yes | yes | if the port is open |
 | `yes` | yes | | |
 
 `optional` allows migrating a cluster one node at a time. `known_nodes` decides which of the valid
-certificates belong to nodes.
+certificates belong to nodes, and `server.peer_protection` whether the port is open.
 
-A closed port still exchanges one plaintext handshake, which contains no state, and only to reject it. Both
-sides can then name the cause, a node that has lost its settings learns that a cluster claims it, and a node
-of an earlier cluster learns that its successor serves.
+A port that is not open still exchanges one plaintext handshake, which contains no state, and only to reject
+it. Both sides can then name the cause, a node that has lost its settings learns that a cluster claims it,
+and a node of an earlier cluster learns that its successor serves.
 """
 
 import asyncio
 import ssl
-from collections.abc import Callable
-from contextlib import suppress
+from collections.abc import Callable, Sequence
 from functools import partial
 
 from msgspec.structs import replace
@@ -27,9 +26,9 @@ from msgspec.structs import replace
 from resplock import limits
 from resplock.cluster.addresses import split_host
 from resplock.config import TlsCluster
+from resplock.server.peers.cluster_secret import SecretContext, accepting_context, dialing_context
 from resplock.server.peers.handshake import (
-    NO_SHARED_PASSWORD,
-    SERVES_ANOTHER_CLUSTER,
+    NO_SHARED_SECRET,
     ConnectionKind,
     HandshakeRejected,
     Hello,
@@ -37,12 +36,19 @@ from resplock.server.peers.handshake import (
     RejectionCode,
     probe_rejection,
 )
-from resplock.server.peers.keyring import KeyContext, Keyring
 from resplock.server.peers.peer_warnings import PeerWarnings
 from resplock.server.peers.stream import Destination, NoHandshake, Stream, dial
 from resplock.server.tls import HandshakeThrottle, TlsLayer, TlsReloader
+from resplock.server.tls.layer import HANDSHAKE_ABANDONED
 
 type CertificateCheck = Callable[[Stream, Hello], Rejection | None]
+
+_WRONG_SECRET_ERRORS = ("alert decrypt error", "alert illegal parameter", HANDSHAKE_ABANDONED)
+"""How a dial fails if the listener has another secret (depending on its OpenSSL version), or none."""
+_PREVIOUS_RELEASE = Rejection(
+    RejectionCode.SECRET,
+    "the peer runs 0.12.0, which supports no cluster secret: see docs/upgrading.md#clusters-with-a-password",
+)
 
 
 class PeerTls:
@@ -56,37 +62,39 @@ class PeerTls:
         self._reloader = None if mode == "no" else reloader
         self._warnings = warnings
         self._requires_certificates = mode == "yes"
-        self.keyring = Keyring()
-        self.is_newcomer = False
-        """Whether this node has no cluster yet, and so cannot know whether plaintext is acceptable."""
-        self.is_deciding = False
-        """Whether a starting single node has yet to find out if its users include an administrator."""
+        self.is_open = not self._requires_certificates
+        """Whether plaintext peers are admitted."""
+        self._secrets: Sequence[str] = ()
+        self._accepting: SecretContext | None = None
+        self._dialing: list[SecretContext] = []
         self._streams: list[Stream] = []
         """The admitted streams, except for probes. Closed ones are removed lazily."""
         self._handshakes = HandshakeThrottle(
             lambda: limits.PEER_PENDING_HANDSHAKES_MAX, self._failed
         )
 
-    def enter_cluster(self, *, is_founder: bool) -> None:
-        """is_founder: whether this node is one of the cluster's initial members.
-
-        If it has a password, the others have all authenticated, because a newcomer rejects their plaintext.
-        """
-        self.is_newcomer = False
-        if is_founder:
-            self.keyring.close()
+    def configure(self, secrets: Sequence[str], *, is_open: bool) -> None:
+        """Set the cluster secrets, and end the links and snapshot transfers that are no longer admitted."""
+        self.is_open = is_open
+        self._secrets = secrets
+        self._accepting = accepting_context(secrets) if secrets else None
+        self._dialing = [dialing_context(each) for each in secrets]
+        for stream in self._streams:
+            if rejection := self._distrust(stream):
+                # Deferred, because it delivers events, and the node may be the caller.
+                asyncio.get_running_loop().call_soon(stream.fail, rejection.text)
 
     # --- connecting ------------------------------------------------------------------------------
 
     def accept(self, stream: Stream) -> asyncio.Protocol:
         """Return the protocol for an inbound connection: the stream itself, or a TLS layer around it."""
-        keys = self.keyring.contexts[0] if self.keyring.contexts else None
-        context = self._reloader.current.peer_server if self._reloader else keys
+        secret = self._accepting
+        context = self._reloader.current.peer_server if self._reloader else secret
         if context is None:
             return stream
         allows_plaintext = not self._requires_certificates
         return TlsLayer(
-            context, stream, self._handshakes, allows_plaintext=allows_plaintext, prefaced=keys
+            context, stream, self._handshakes, allows_plaintext=allows_plaintext, prefaced=secret
         )
 
     async def dial(
@@ -97,19 +105,13 @@ class PeerTls:
         check_certificate: checks the server's certificate, and returns the reason to reject the server, or
             None.
         """
-        stream, peer_hello = (
-            await self._dial_with_certificate(destination, own_hello, check_certificate)
-            or await self._dial_with_keys(destination, own_hello)
-            or await self._dial_plaintext(destination, own_hello)
-        )
+        dialed = await self._dial_with_certificate(destination, own_hello, check_certificate)
+        stream, peer_hello = dialed or await self._dial_with_secret(destination, own_hello)
         if rejection := self.admit(stream, peer_hello):
-            if rejection == NO_SHARED_PASSWORD:
+            if rejection == NO_SHARED_SECRET:
                 rejection = probe_rejection(own_hello, peer_hello.cluster_id, peer_hello.join)
             stream.abort(rejection.text)
             raise HandshakeRejected(rejection)
-        is_same_cluster = own_hello.cluster_id == peer_hello.cluster_id or self.is_newcomer
-        if stream.tls is not None and peer_hello.is_closed and is_same_cluster:
-            self.keyring.close()
         return stream, peer_hello
 
     async def _dial_with_certificate(
@@ -132,7 +134,7 @@ class PeerTls:
             )
             if self._requires_certificates or not is_tls_error:
                 raise
-            fallback = "the password" if self.keyring.contexts else "plaintext"
+            fallback = "the cluster secret" if self._secrets else "plaintext"
             self._warnings.warn_peer(
                 f"TLS connection to a peer failed, falling back to {fallback}",
                 destination.host,
@@ -140,64 +142,50 @@ class PeerTls:
             )
         return None
 
-    async def _dial_with_keys(
-        self, destination: Destination, own_hello: Hello
-    ) -> tuple[Stream, Hello] | None:
-        if self.keyring.contexts is not None:
-            with suppress(NoHandshake):
-                return await dial(
-                    destination, own_hello, partial(_encrypt, self.keyring.contexts[1])
-                )
-        return None
-
-    async def _dial_plaintext(
+    async def _dial_with_secret(
         self, destination: Destination, own_hello: Hello
     ) -> tuple[Stream, Hello]:
-        if self.keyring.is_closed:
+        """Try each secret, and then plaintext."""
+        tls_error = ""
+        for context in self._dialing:
+            try:
+                return await dial(destination, own_hello, partial(_encrypt, context))
+            except NoHandshake as error:
+                tls_error = "" if str(error).endswith(_WRONG_SECRET_ERRORS) else str(error)
+        if not self.is_open:
             own_hello = replace(own_hello, initial=(), members=(), log=None, is_closed=True)
         try:
             return await dial(destination, own_hello)
         except HandshakeRejected as error:
+            if error.rejection.code == RejectionCode.PASSWORD:
+                raise HandshakeRejected(_PREVIOUS_RELEASE) from None
+            if error.rejection == NO_SHARED_SECRET and tls_error:
+                raise NoHandshake(f"TLS with the cluster secret failed: {tls_error}") from None
             # A stranger must not tell this node that it was removed.
-            if self.keyring.is_closed and error.rejection != SERVES_ANOTHER_CLUSTER:
-                raise HandshakeRejected(NO_SHARED_PASSWORD) from None
+            if not self.is_open and error.rejection.code != RejectionCode.SECRET:
+                raise HandshakeRejected(NO_SHARED_SECRET) from None
             raise
 
     # --- admission -------------------------------------------------------------------------------
 
     def admit(self, stream: Stream, peer_hello: Hello) -> Rejection | None:
-        """Return the reason to reject a stream in either direction, or None. Sets `Stream.peer_key`."""
-        if stream.tls is not None and isinstance(stream.tls.context, KeyContext):
-            from resplock.server.peers.password_tls import public_key_of
-
-            stream.peer_key = public_key_of(stream.tls.getpeercert(binary_form=True) or b"")
-            stream.certificate = None  # its names mean nothing
-        if stream.tls is None and self.is_newcomer and self.keyring.password_keys:
-            return NO_SHARED_PASSWORD
+        """Return the reason to reject a stream in either direction, or None."""
         rejection = self._distrust(stream)
         if rejection is None and peer_hello.kind is not ConnectionKind.PROBE:
             self._streams = [each for each in self._streams if not each.close_reason] + [stream]
         return rejection
 
-    def end_untrusted_streams(self) -> None:
-        """End the links and snapshot transfers that are no longer admitted. This delivers events."""
-        for stream in self._streams:
-            if not stream.close_reason and (rejection := self._distrust(stream)):
-                # A plaintext link may only predate the password. The next dial reports if the peer lacks it.
-                stream.fail(rejection.text if stream.tls else "reconnecting with the password")
-
     def _distrust(self, stream: Stream) -> Rejection | None:
-        keyring = self.keyring
-        if stream.tls is None:
-            return NO_SHARED_PASSWORD if keyring.is_closed else None
-        context = stream.tls.context
-        # `ssl` does not tell which password a peer has proved, so all but the members must prove one again.
-        if (
-            isinstance(context, KeyContext)
-            and context.revocations != keyring.revocations
-            and stream.peer_key not in keyring.stored.members.values()
-        ):
-            return Rejection(RejectionCode.NOT_READY, "a password was revoked: reconnecting")
+        tls = stream.tls
+        if tls is None:
+            return None if self.is_open else NO_SHARED_SECRET
+        if not isinstance(tls.context, SecretContext):
+            return None
+        if not tls.session_reused:  # the handshake did not use the key
+            return NO_SHARED_SECRET
+        # `ssl` does not tell a listener which secret a peer has proved, so the peer must prove one again.
+        if not tls.context.secrets.issubset(self._secrets):
+            return Rejection(RejectionCode.NOT_READY, "a cluster secret was removed: reconnecting")
         return None
 
     def close(self) -> None:
@@ -213,7 +201,7 @@ def _encrypt(
     context: ssl.SSLContext, stream: Stream, failed: Callable[[str], None]
 ) -> asyncio.Protocol:
     """Return a TLS layer for an outbound stream."""
-    prefaced = context if isinstance(context, KeyContext) else None
+    prefaced = context if isinstance(context, SecretContext) else None
     return TlsLayer(context, stream, _OutboundScheduler(failed), is_server=False, prefaced=prefaced)
 
 

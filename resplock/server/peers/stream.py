@@ -43,8 +43,6 @@ class Stream(asyncio.Protocol):
         """The peer's certificate, which remains available after the connection closes. None without TLS."""
         self.tls: ssl.SSLObject | None = None
         """The TLS session, which also remains available. None for plaintext."""
-        self.peer_key = ""
-        """The peer's own public key, if it has authenticated with the keys of a `Keyring`."""
         self.close_reason = ""
         """Why the stream was closed, or an empty string while it is open."""
         self._on_connected = on_connected

@@ -334,6 +334,7 @@ _REASONS = {
     "WRONG_VERSION_NUMBER": "the peer is not using TLS",
     "HTTP_REQUEST": "the peer is not using TLS",
     "UNSUPPORTED_PROTOCOL": "the peer supports none of the allowed TLS versions",
+    "BINDER_DOES_NOT_VERIFY": "the peer has offered another cluster secret",
     "NO_SHARED_CIPHER": "no shared cipher",
     "DECRYPTION_FAILED_OR_BAD_RECORD_MAC": "received a corrupt TLS record",
     "SSLV3_ALERT_BAD_RECORD_MAC": "the peer received a corrupt TLS record",
