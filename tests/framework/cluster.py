@@ -36,6 +36,7 @@ class ClusterNode(ServerProcess):
         super().__init__(directory, host=host, port=port, **more)
         self.id = id
         self.peer_port = peer_port
+        self.secret = SECRET
 
     @property
     def address(self) -> str:

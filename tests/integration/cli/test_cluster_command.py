@@ -167,7 +167,9 @@ class TestCluster:
             "LOCK.ACQUIRE orders/42 me TTL 30000\n"
         )
         assert list(cluster.pids) == ["n1", "n2", "n3"]
-        assert sorted(path.name for path in cluster.directory.iterdir()) == ["n1", "n2", "n3"]
+        secret, *directories = sorted(cluster.directory.iterdir())
+        assert [path.name for path in directories] == ["n1", "n2", "n3"]
+        assert (secret.name, secret.stat().st_mode & 0o777) == ("cluster-secret", 0o600)
         words = cluster.ready_line.partition("try: ")[2].split()
         assert "granted" in run(find_tool("redis-cli"), *words[1:]).output
         for id in cluster.pids:
@@ -240,12 +242,13 @@ class TestCluster:
         assert cluster.stop() == 0
 
     def test_restart_command_hides_password(self, make_cluster: MakeCluster) -> None:
-        cluster = make_cluster("--log-level=error", "--requirepass=secret", nodes=1).start()
+        cluster = make_cluster("--log-level=error", "--requirepass=sesame", nodes=1).start()
         cluster.kill("n1")
         assert cluster.wait() == 1
         [line] = [line for line in cluster.errors if line.startswith("n1 was killed")]
         assert " --requirepass=... " in line
-        assert "secret" not in line
+        assert "sesame" not in line
+        assert f" --cluster-secret-file={cluster.directory}/cluster-secret " in line
 
     def test_last_surviving_node_rejects_readonly_get(self, make_cluster: MakeCluster) -> None:
         cluster = make_cluster("--log-level=error").start()

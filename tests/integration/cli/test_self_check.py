@@ -87,10 +87,12 @@ def test_check_prints_effective_settings_without_secrets(tmp_path: Path, join: s
     (tmp_path / "passphrase").write_text("hunter3\n")
     file.write_text('requirepass = "hunter2"\ntimeout = "1h"\ndisk-size = "1200mb"\n')
     flags = [f"--config={file}", f"--tls-key-file-pass-file={tmp_path}/passphrase", join]
+    flags.append("--cluster-secret=" + "hunter4" * 5)
     status, results = check("--data-dir", tmp_path / "data", "--port", 0, *flags)
     assert status == 0
     assert "hunter" not in str(results)
     assert results["--requirepass"] == results["--tls-key-file-pass"] == "set"
+    assert results["--cluster-secret"] == "set"
     assert results["--timeout"] == f"3600 ({file}, line 2)"
     assert results["--join"] == f"{join.removeprefix('--join=')} (flag)"
     assert results["--leader-lease"] == "no (default)"
@@ -111,7 +113,14 @@ def test_implausible_maxmemory_causes_warning(tmp_path: Path, make_cluster: Make
 def test_check_reports_data_directory_and_peer_reachability(make_cluster: MakeCluster) -> None:
     cluster = make_cluster(3).start()
     node, *others = cluster
-    flags = ("--data-dir", node.data_dir, "--cluster", cluster.list)
+    flags = (
+        "--data-dir",
+        node.data_dir,
+        "--cluster",
+        cluster.list,
+        "--cluster-secret",
+        node.secret,
+    )
     status, said = check(*flags)
     assert (status, said["data directory"]) == (0, f"{node.data_dir}: used by a running node")
     assert [text for subject, text in said.items() if " at " in subject] == ["reachable"] * 2

@@ -275,7 +275,7 @@ def test_nodes_that_disagree_on_initial_token_form_no_cluster(make_cluster: Make
 def test_upgraded_cluster_scales_by_rolling_restarts_and_rolls_back(
     make_cluster: MakeCluster, tmp_path: Path
 ) -> None:
-    site = Site(make_cluster(4), listed=3)
+    site = Site(make_cluster(4, secret=""), listed=3)
     n1, n2, n3, n4 = site.nodes
     released = {"PYTHONPATH": str(check_out(PREVIOUS, tmp_path, "resplock"))}
 

@@ -24,7 +24,7 @@ class Deployment:
 
     def __init__(self, directory: Path, network: Network) -> None:
         self.disks = {id: SlowDisk(directory / f"{id}.delay") for id in IDS}
-        self.cluster = Cluster(directory, 3, "--no-protected-mode", hosts=network.hosts)
+        self.cluster = Cluster(directory, 3, "--no-protected-mode", hosts=network.hosts, secret="")
         self.proxy = PeerProxy(network)
         for node in self.cluster:
             disk = self.disks[node.id]

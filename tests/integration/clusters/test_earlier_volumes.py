@@ -9,7 +9,6 @@ from tests.framework import certificates
 from tests.framework.cluster import ClusterNode
 from tests.framework.fixtures import MakeCluster
 from tests.framework.process import COMMAND, run
-from tests.framework.waiting import eventually
 from tests.integration.clusters.sites import SETTINGS, Site, destroy, list_of, spawn
 
 pytestmark = pytest.mark.timeout(240)
@@ -76,36 +75,28 @@ def test_earlier_volumes_wait_beside_new_cluster(make_cluster: MakeCluster) -> N
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("new_password", ["other", ""])
-def test_earlier_volumes_wait_beside_new_cluster_with_another_password(
-    make_cluster: MakeCluster, new_password: str
+@pytest.mark.parametrize("new_secret", ["another" * 5, ""], ids=["another", "none"])
+def test_earlier_volumes_keep_waiting_for_new_cluster_with_another_secret(
+    make_cluster: MakeCluster, new_secret: str
 ) -> None:
-    site = Site(make_cluster(3), listed=3, password="secret")
+    site = Site(make_cluster(3), listed=3)
     n1, n2, n3 = site.nodes
     spawn(n1, n2, n3)
     site.wait_for_voters(3)
     for node in site.nodes:
         node.discard()
     n1.wipe()
-    n1.settings = {**SETTINGS, "RESPLOCK_CLUSTER": list_of([n1])}
-    if new_password:
-        n1.settings["RESPLOCK_REQUIREPASS"] = n1.password = new_password
-    token = n1.start().call_when_available("LOCK.ACQUIRE", "held", "me")[b"version"]
+    n1.secret, n1.settings = new_secret, {**SETTINGS, "RESPLOCK_CLUSTER": list_of([n1])}
+    assert n1.start().call_when_available("SET", "held", "me", "NX") == "OK"
 
     spawn(n2, n3)
-    eventually(lambda: site.health(n2).get("state") not in (None, "verifying"), "n2 has checked")
-    assert site.health(n2)["state"] == "conflict"
-    site.wait_for(n3, "conflict", "another cluster")
-    site.assert_stays(n3, "conflict")
-
-    advice = site.health(n2)["advice"]
-    assert "--ignore-cluster" in advice, "a plain restart would continue with lower fencing tokens"
     for node in (n2, n3):
-        node.settings["RESPLOCK_IGNORE_CLUSTER"] = n1.status()["cluster_id"]
+        site.wait_for(node, "conflict", n1.status()["cluster_id"])
+
     n1.discard()
     restart(n2, n3)
-    site.wait_until_serving(n2)
-    assert site.acquire(n2, "held") > token
+    site.wait_for(n3, "conflict", "was found earlier")
+    site.assert_stays(n3, "conflict")
 
 
 @pytest.mark.slow

@@ -29,7 +29,7 @@ def test_cluster_serves_at_newest_level_although_founder_died_while_forming(make
 
 
 def test_founders_of_two_releases_form_one_cluster_at_older_level(make_cluster, tmp_path):
-    cluster = make_cluster(3)
+    cluster = make_cluster(3, secret="")
     older = cluster["n3"]
     older.settings = {"PYTHONPATH": str(check_out(PREVIOUS, tmp_path, "resplock"))}
     cluster.start().move_leadership("n1")

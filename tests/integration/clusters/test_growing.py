@@ -27,6 +27,7 @@ def test_member_that_names_no_other_node_does_not_start(make_cluster):
     alone = ("--node-id=n1", f"--host={node.host}", f"--peer-port={node.peer_port}")
     joining = (*alone, f"--join={cluster['n2'].address}")
     check = (*COMMAND, "serve", "--check", f"--data-dir={node.data_dir}", f"--port={node.port}")
+    check += (f"--cluster-secret={node.secret}",)
     rejected = run(*check, *alone)  # beside the running node
     assert rejected.status == 1
     assert "second cluster" in rejected.output

@@ -252,6 +252,24 @@ def earlier_volume_ignores_serving_cluster(patch: Patch) -> None:
 
 @detected_by(
     "unit/server/membership/test_auto_join.py",
+    "TestRivals::test_node_without_shared_secret_is_rival_only_if_it_serves_another_cluster",
+)
+def rival_with_another_secret_is_ignored(patch: Patch) -> None:
+    """A rejection that names a serving cluster counts as silence."""
+    edit_source(patch, RivalCheck._other_clusters, "serving_cluster(reply)", '""')
+
+
+@detected_by(
+    "unit/server/membership/test_auto_join.py",
+    "TestRivals::test_node_without_shared_secret_is_rival_only_if_it_serves_another_cluster",
+)
+def failed_handshake_is_a_rival(patch: Patch) -> None:
+    """A mistyped secret makes a node wait permanently."""
+    edit_source(patch, RivalCheck._other_clusters, "serving_cluster(reply)", "reply")
+
+
+@detected_by(
+    "unit/server/membership/test_auto_join.py",
     "TestRivals::test_restart_beside_serving_peer_keeps_tokens_of_live_holds",
 )
 def waiting_peer_vouches_for_its_cluster(patch: Patch) -> None:

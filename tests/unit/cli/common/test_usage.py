@@ -86,7 +86,7 @@ def test_no_text_setting_accepts_quotes(quoted: str, monkeypatch: pytest.MonkeyP
     """`docker run --env-file` passes them on. A password may have quotes, and gets a warning."""
     names = {each.name for each in serve.params if each.type.name == "text"}
     assert {"lock_age_patterns", "retry_safe_prefix", "ignore_cluster", "host"} <= names
-    for name in sorted(names - {"requirepass", "tls_key_file_pass"}):
+    for name in sorted(names - {"requirepass", "cluster_secret", "tls_key_file_pass"}):
         with monkeypatch.context() as patch:
             patch.setenv(f"RESPLOCK_{name.upper()}", quoted.format("jobs/*"))
             result = invoke("serve --check")

@@ -2,13 +2,13 @@
 
 import asyncio
 import random
+from contextlib import suppress
 from itertools import count
 from typing import Any
 from unittest.mock import AsyncMock, Mock, patch
 
-from resplock.acl.rules import FULL_ACCESS
-from resplock.operations import User
-from resplock.server import peer_protection
+from resplock.config import Settings, resolve_settings
+from resplock.errors import ConfigError
 from resplock.server.membership.membership_conflict import MembershipConflictDetector
 from resplock.server.monitoring.http import HttpConnections
 from resplock.server.peers import snapshots
@@ -65,11 +65,20 @@ async def non_members(n: int) -> bool:
     return peers._check_admission(Mock()) is None
 
 
-@probe("PEER_PASSWORDS_MAX")
-def administrator_passwords(n: int) -> bool:
-    user = User(b"ops", True, False, tuple(each("hash@", n)), (FULL_ACCESS,))
-    with patch.object(peer_protection, "_derive_key", str):
-        return len(peer_protection._keys_of([user])) == n
+def _accepts_secret(secret: str) -> bool:
+    with suppress(ConfigError):
+        return bool(resolve_settings(Settings(cluster_secret=secret), ()))
+    return False
+
+
+@probe("CLUSTER_SECRETS_MAX")
+def cluster_secrets(n: int) -> bool:
+    return _accepts_secret(",".join(["a" * 64] * n))
+
+
+@probe("CLUSTER_SECRET_CHARACTERS_MIN", is_threshold=True)
+def short_cluster_secret(n: int) -> bool:
+    return not _accepts_secret("a" * n)
 
 
 @probe("PEERS_QUERIED_MAX")

@@ -14,7 +14,6 @@ from resplock.server.disk.file_contents import (
     Identity,
     MembershipClaim,
     Origin,
-    PeerKeys,
     Provenance,
     Rivalry,
     Watermarks,
@@ -49,13 +48,6 @@ KEPT = {
         Watermarks(marks=MARKS),
         b'{"format":1,"marks":[["u-n1",2,9],["u-n2",2,7],["u-n3",0,0]],"crc32":3015221045}\n',
     ),
-    "peer-keys": (
-        PeerKeys("01", {"n2": "02"}, ("03",), ("04",), is_closed=True),
-        (
-            b'{"own":"01","members":{"n2":"02"},"replicated":["03"],"revoked":["04"],"is_closed":true,'
-            b'"format":1,"crc32":4125906535}\n'
-        ),
-    ),
     "claimed": (
         MembershipClaim("c", "n2", "b:1", "b:11"),
         b'{"cluster_id":"c","node":"n2","client_address":"b:1","peer_address":"b:11"}\n',
@@ -68,7 +60,7 @@ KEPT = {
     "snapshots/copied": (b"", b""),
     "log/damage": ("a checksum is wrong", b"a checksum is wrong"),
 }
-"""The contents of each file, and the bytes that 0.11.0 writes for them (0.12.0 for `peer-keys`)."""
+"""The contents of each file, and the bytes that 0.11.0 writes for them."""
 
 every_file = pytest.mark.parametrize("file", FILES, ids=lambda file: file.name)
 
@@ -132,7 +124,7 @@ def test_corrupt_file_fails_closed(directory, file, kind):
         )
 
 
-@pytest.mark.parametrize("name", ["identity", "cluster", "provenance", "marks", "peer-keys"])
+@pytest.mark.parametrize("name", ["identity", "cluster", "provenance", "marks"])
 def test_checksum_reveals_any_changed_byte(directory, name):
     data = KEPT[name][1]
     for at in range(len(data)):

@@ -149,14 +149,18 @@ class TestRivals:
             ("other", handshake.ServiceReport(is_serving=True), False),
         ],
     )
-    def test_node_without_shared_password_is_rival_only_if_it_serves_another_cluster(
+    def test_node_without_shared_secret_is_rival_only_if_it_serves_another_cluster(
         self, prober_cluster: str, service: handshake.ServiceReport, waits: bool
     ) -> None:
-        rivals, report = self.restart(), handshake.JoinReport(service=service)
+        stored = [Rivalry()]
+        rivals = RivalCheck(Server(("n1", "n2", "n3")).node, stored.append)
+        rivals.load("c", stored[-1])
+        rivals.begin()
+        report = handshake.JoinReport(service=service)
         rejection = handshake.probe_rejection(reply(N1, prober_cluster), "other", report)
         rivals.finish_round(LISTED[1:], {"n3": str(handshake.HandshakeRejected(rejection))})
-        assert [self.waits(rivals, reply(N2)) for _ in range(3)][-1] == waits
-        assert not self.waits(rivals, reply(N2), reply(N3)), "n3 has been emptied"
+        for each in (rivals, self.restart(stored=stored[-1])):
+            assert [self.waits(each, reply(N2)) for _ in range(3)][-1] == waits
 
     @pytest.mark.parametrize("n3", [(), (replace(reply(N3), empty=False),)])
     def test_silent_or_loading_node_is_probed_three_times(self, n3: tuple[Hello, ...]) -> None:

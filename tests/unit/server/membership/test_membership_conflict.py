@@ -14,8 +14,9 @@ from resplock.raft.entries import Member
 from resplock.server.disk.file_contents import Origin
 from resplock.server.membership.membership_conflict import MembershipConflictDetector
 from resplock.server.membership.rivals import RivalCheck
-from resplock.server.peers import Hello, Identity, Unreachable
+from resplock.server.peers import HandshakeRejected, Hello, Identity, Unreachable
 from resplock.server.peers.handshake import (
+    NO_SHARED_SECRET,
     ConnectionKind,
     JoinReport,
     ServiceReport,
@@ -37,9 +38,7 @@ CALL = Hello("theirs", CALLER, 1, ConnectionKind.RAFT, "n2")
 class Standalone:
     """A single-node cluster, and a fake network on which the calling peer replies to probes."""
 
-    def __init__(
-        self, directory: Path, probe_reply: Hello | None, origin: Origin = Origin.ALONE
-    ) -> None:
+    def __init__(self, directory: Path, probe_reply: Any, origin: Origin = Origin.ALONE) -> None:
         self.node: Any = SimpleNamespace(
             readiness=Readiness(),
             core=SimpleNamespace(is_sole_voter=True, configuration=SimpleNamespace(learners=())),
@@ -47,6 +46,8 @@ class Standalone:
         self.probed: list[tuple[Any, ...]] = []
         self._answer = probe_reply
         peers: Any = SimpleNamespace(identity=Identity(ME, 1, "mine"), probe=self._probe)
+        peers.hears_all_claims, peers.security = False, SimpleNamespace(is_open=False)
+        self.peers = peers
         self.confirmations: list[Hello] = []
         self.rivals = RivalCheck(self.node, lambda _: None)
         self.rivals.on_claim = self.confirmations.append
@@ -56,6 +57,8 @@ class Standalone:
 
     async def _probe(self, host: str, port: int, id: str, certificate: Any) -> Hello:
         self.probed.append((host, port, id, certificate))
+        if isinstance(self._answer, Unreachable):
+            raise self._answer
         if self._answer is None:
             raise Unreachable("connection refused")
         return self._answer
@@ -100,6 +103,16 @@ async def test_claim_confirmed_by_probe_stops_serving(tmp_path: Path) -> None:
 async def test_unconfirmed_claim_is_ignored(tmp_path: Path, said: Hello | None) -> None:
     assert await Standalone(tmp_path, said).hear() == ""
     assert os.listdir(tmp_path) == []
+
+
+@pytest.mark.parametrize("situation", ["serving", "first start", "open"])
+async def test_rejected_probe_confirms_claim_only_at_first_start_or_on_open_port(
+    tmp_path: Path, situation: str
+) -> None:
+    lone = Standalone(tmp_path, HandshakeRejected(NO_SHARED_SECRET))
+    lone.peers.hears_all_claims = situation == "first start"
+    lone.peers.security.is_open = situation == "open"
+    assert await lone.hear() == ("" if situation == "serving" else "claimed")
 
 
 async def test_restored_or_multi_node_cluster_ignores_claim(tmp_path: Path) -> None:
