@@ -52,7 +52,7 @@ ERROR_CODES: dict[str, ErrorCode] = {
         ErrorCode(
             "CLUSTERDOWN",
             "There is no leader, the node is not a member of the cluster, or a member did not respond to "
-            "PUBSUB or CLIENT LIST; the message says which. The command had no effect.",
+            "PUBSUB; the message says which. The command had no effect.",
             "Retry after a delay.",
         ),
         ErrorCode(

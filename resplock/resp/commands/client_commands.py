@@ -121,9 +121,9 @@ COMMANDS = (
         -> integer: The number of connections closed, if filters were given.
         O(N) where N is the number of connections
     """),
-    _admin(where={"ID": _IDS}, errors=("CLUSTERDOWN",))("""
+    _admin(where={"ID": _IDS})("""
         CLIENT LIST [TYPE <NORMAL | MASTER | REPLICA | SLAVE | PUBSUB>] [ID client-id [client-id ...]]
-        Lists the client connections of all nodes. In a transaction, it lists only this node's connections.
+        Lists the client connections of all nodes that respond. In a transaction, it lists only this node's.
         * ID (default any): Only connections with these IDs.
         -> verbatim string: One line of `field=value` pairs for each connection, as in Redis.
         O(N) where N is the number of connections

@@ -176,7 +176,7 @@ class _UnblockRequest:
 
 HANDLERS: dict[str, Handler] = {"CLIENT INFO": client_info}
 FANOUT_COMMANDS: dict[str, FanoutCommand] = {
-    "CLIENT LIST": FanoutCommand(local_client_lines, client_list),
+    "CLIENT LIST": FanoutCommand(local_client_lines, client_list, needs_all=False),
     "CLIENT KILL": FanoutCommand(kill_for_peer, client_kill, kill_for_peer, needs_all=False),
     "CLIENT UNBLOCK": FanoutCommand(find_blocked, client_unblock, needs_all=False),
 }

@@ -3,7 +3,7 @@
 I/O layer. The receiving node sends the command to all other nodes, merges their responses with its own, and
 replies. Inside a transaction, a command covers only the local node's clients.
 
-Invariant: a count or list fails rather than omit a member, unless the leader reports that member as *gone*.
+Invariant: PUBSUB fails rather than omit a member, unless the leader reports that member as *gone*.
 portalocker's lock is a subscription, so a count that is too low grants it twice. Only the leader can tell,
 because a member that this node cannot reach may still serve its clients.
 """
@@ -50,7 +50,7 @@ class FanoutCommand(NamedTuple):
     run_as: Callable[[ServerContext, LocalCall, bytes], Any] | None = None
     """Replaces `run_local` if the command can affect keys, and the caller's user may not write all keys."""
     needs_all: bool = True
-    """False for a command that acts on whichever nodes it reaches, and so works without a quorum."""
+    """False for a command that covers whichever nodes it reaches, because operators need it in an outage."""
 
 
 class _Probe(NamedTuple):

@@ -26,7 +26,7 @@ SOURCE = Path(__file__).with_name("go") / "busy_clients.go"
 
 def connection_ports(node: ClusterNode) -> list[int]:
     """Return the server port of each of the program's connections. CLIENT LIST covers all nodes."""
-    listing = node.call_when_available("CLIENT", "LIST").decode()
+    listing = node.call("CLIENT", "LIST").decode()
     return [int(port) for port in re.findall(r" laddr=\S+:(\d+) .*name=busy-", listing)]
 
 

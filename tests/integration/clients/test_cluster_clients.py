@@ -27,7 +27,7 @@ TOLERANCE_MS = 1_500
 """How much later than it should something may come on a busy machine."""
 COUNTS_AND_LISTS = [
     *(f"PUBSUB {each} silent" for each in ("NUMSUB", "SHARDNUMSUB", "CHANNELS", "SHARDCHANNELS")),
-    *("PUBSUB NUMPAT", "CLIENT LIST"),
+    "PUBSUB NUMPAT",
 ]
 
 
@@ -493,6 +493,7 @@ class TestClusterWideClientCommands:
                 for caller in callers:
                     assert re.match(f"CLUSTERDOWN .*{silent.id}", str(caller.receive()))
                 assert asked.call("CLIENT", "KILL", "ADDR", "127.0.0.1:1") == 0
+                assert b"cmd=client|list" in asked.call("CLIENT", "LIST")
             assert asked.call_when_available("PUBSUB", "NUMSUB", "silent") == [b"silent", 1]
 
     @pytest.mark.parametrize("which", NODES)

@@ -54,8 +54,7 @@ def clients_of(program: Program, nodes: list[Any], **settings: Any) -> list[Any]
 
 def local_ports(node: ClusterNode) -> list[int]:
     """Return the server's port for each of the test's connections. CLIENT LIST covers the whole cluster."""
-    listing = node.call_when_available("CLIENT", "LIST").decode()
-    found = re.findall(rf"laddr=\S+:(\d+) .* name={NAME} ", listing)
+    found = re.findall(rf"laddr=\S+:(\d+) .* name={NAME} ", node.call("CLIENT", "LIST").decode())
     return [int(port) for port in found]
 
 
