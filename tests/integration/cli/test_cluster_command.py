@@ -375,7 +375,7 @@ class TestStatus:
 
         def all_linked() -> ProcessResult | None:
             done = status(cluster.port)
-            return done if done.output.count("  up\n") == 2 else None
+            return done if done.output.count("  up, TLS\n") == 2 else None
 
         done = eventually(all_linked)
         assert done.status == 0
