@@ -1,4 +1,5 @@
 # Runs a three-node cluster and the console on one machine. Start it with:
+# export RESPLOCK_CLUSTER_SECRET=$(openssl rand -hex 32)
 # RESPLOCK_REQUIREPASS=secret docker compose -f deploy/compose.yaml up --build
 # From the host, the nodes are at 127.0.0.1:7501 to 7503, and the console is at http://127.0.0.1:7400.
 name: resplock
@@ -9,6 +10,9 @@ x-node: &node
   environment: &settings
     RESPLOCK_CLUSTER: n1=n1:7379,n2=n2:7379,n3=n3:7379
     RESPLOCK_REQUIREPASS: ${RESPLOCK_REQUIREPASS:?set a password for clients}
+    RESPLOCK_CLUSTER_SECRET: ${RESPLOCK_CLUSTER_SECRET:?generate one for the nodes with openssl rand -hex 32}
+    # Set it to clock if 0.12.0 or earlier created the cluster, or deleting the volumes would lower its fencing tokens.
+    RESPLOCK_INITIAL_TOKEN: ${RESPLOCK_INITIAL_TOKEN:-}
 
 # Only n1 builds the image, because concurrent builds of one tag race.
 x-built-by-n1: &built-by-n1

@@ -19,6 +19,6 @@ data:
   RESPLOCK_TLS_KEY_FILE: /tls/tls.key
   RESPLOCK_TLS_CA_CERT_FILE: /tls/ca.crt
   RESPLOCK_TLS_AUTH_CLIENTS: "no" # clients use a password; "yes" also requires a client certificate
-  RESPLOCK_TLS_CLUSTER: "yes"
+  RESPLOCK_TLS_CLUSTER: "yes" # replaces the cluster secret
   # The plaintext port stays open for existing clients. Once they all use TLS, close it, and restart the nodes:
   # RESPLOCK_PORT: "0"

@@ -1,8 +1,9 @@
 # Generated from deploy/helm by `make chart`. See docs/kubernetes.md, also before you upgrade or scale.
 #
 # A three-node cluster, which tolerates the loss of one node. Before you apply this file, push the image
-# built from deploy/Containerfile, set `image` below, and create the password secret:
+# built from deploy/Containerfile, set `image` below, and create the password and the cluster secret:
 # kubectl create secret generic resplock --from-literal=password=...
+# kubectl create secret generic resplock-cluster --from-literal=secret="$(openssl rand -hex 32)"
 # Clients connect to resplock:7379, or to resplock.NAMESPACE:7379 from another namespace. For TLS, see
 # kubernetes-tls.yaml.
 # Only the nodes need the peer port.
@@ -154,6 +155,8 @@ spec:
               valueFrom: { fieldRef: { fieldPath: metadata.name } }
             - name: RESPLOCK_REQUIREPASS
               valueFrom: { secretKeyRef: { name: "resplock", key: "password" } }
+            - name: RESPLOCK_CLUSTER_SECRET
+              valueFrom: { secretKeyRef: { name: "resplock-cluster", key: "secret", optional: true } }
             - name: POD_NAMESPACE
               valueFrom: { fieldRef: { fieldPath: metadata.namespace } }
             # Clients discover the nodes by these host names, so the names must also resolve in other namespaces.
@@ -165,6 +168,8 @@ spec:
             - { name: RESPLOCK_AUTO_JOIN, value: "true" }
             - { name: RESPLOCK_AUTO_REMOVE, value: "true" }
             - { name: RESPLOCK_STOP_WAIT, value: "86400" }
+            # If 0.12.0 or earlier created the cluster, uncomment this, or a reinstall would lower its fencing tokens.
+            # - { name: RESPLOCK_INITIAL_TOKEN, value: clock }
             - { name: RESPLOCK_METRICS_PORT, value: "9379" }
             # The default maxmemory follows this size and the memory limit; see docs/kubernetes.md#sizing.
             - { name: RESPLOCK_DISK_SIZE, value: 972mb }

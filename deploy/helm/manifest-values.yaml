@@ -2,6 +2,9 @@
 image:
   tag: latest
 
+# With deploy/kubernetes-tls.yaml, the nodes need no cluster secret.
+clusterSecret: { existingSecret: resplock-cluster, optional: true }
+
 # deploy/kubernetes-tls.yaml enables TLS by creating these optional objects.
 extraEnvFrom:
   - configMapRef: { name: resplock-tls, optional: true }

@@ -46,6 +46,20 @@ auth:
   # The user that the chart's jobs log in as, with the password above.
   user: default
 
+# The secret with which the nodes authenticate each other. Several replicas need it, unless tls.peers is required and
+# TLS is enabled. The chart never generates it.
+clusterSecret:
+  # A Secret that only the nodes read, and so not the password's.
+  existingSecret: ""
+  key: secret
+  # Whether pods start without that Secret, for certificates that extraEnvFrom may turn on. The nodes then get the
+  # secret as a variable instead of a file.
+  optional: false
+
+# Where the fencing tokens start after a reinstall or a restore: compact (the server's default), clock or one.
+# Set it to clock if your resources have seen 16-digit tokens, as from a cluster that 0.12.0 or earlier created.
+initialToken: ""
+
 tls:
   enabled: false
   # The Secret with tls.crt, tls.key and ca.crt. The default is NAME-tls.

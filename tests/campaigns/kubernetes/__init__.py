@@ -1,7 +1,9 @@
 """The Helm chart and the manifest: checks of what they render, and a drill on a real Kubernetes.
 
 chart.py           renders the chart, and generates the files that derive from it (`make chart`)
+objects.py         parses what it renders
 test_chart.py      lints the chart, and checks valid and rejected values (`make check-chart`)
+test_replay.py     runs the rendered pods as local processes, without Kubernetes
 __main__.py        builds the images, and runs the drill inside the cluster (`make kubernetes`)
 images.py          builds and caches the container images
 base_images.py     stand-ins for the images that FROM names

@@ -21,8 +21,9 @@ _HEADER = """\
 # Generated from deploy/helm by `make chart`. See docs/kubernetes.md, also before you upgrade or scale.
 #
 # A three-node cluster, which tolerates the loss of one node. Before you apply this file, push the image
-# built from deploy/Containerfile, set `image` below, and create the password secret:
+# built from deploy/Containerfile, set `image` below, and create the password and the cluster secret:
 # kubectl create secret generic resplock --from-literal=password=...
+# kubectl create secret generic resplock-cluster --from-literal=secret="$(openssl rand -hex 32)"
 # Clients connect to resplock:7379, or to resplock.NAMESPACE:7379 from another namespace. For TLS, see
 # kubernetes-tls.yaml.
 """

@@ -1,13 +1,34 @@
 """Each drill module has a namespace of its own. The report of a failed test describes its pods."""
 
 import secrets
+import subprocess
 from collections.abc import Iterator
+from pathlib import Path
 
 import pytest
 
-from tests.campaigns.kubernetes.site import Release, Site, Workload, documented
+from tests import ROOT
+from tests.campaigns.kubernetes.chart import CHART
+from tests.campaigns.kubernetes.site import Release, Site, Workload
+from tests.framework.releases import PREVIOUS, check_out
 
 _SITES: list[Site] = []
+
+
+@pytest.fixture(scope="module")
+def helm_on_path() -> Iterator[None]:
+    fetched = subprocess.run([ROOT / "scripts/fetch", "helm"], capture_output=True, text=True)
+    if fetched.returncode:
+        pytest.skip(fetched.stderr)
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv("PATH", fetched.stdout.strip())
+        yield
+
+
+@pytest.fixture(scope="module")
+def previous_chart(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    directory = check_out(PREVIOUS, tmp_path_factory.mktemp("previous"), "deploy/helm")
+    return directory / CHART.relative_to(ROOT)
 
 
 @pytest.fixture(scope="module")
@@ -22,6 +43,7 @@ def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:
 def release(site: Site) -> Release:
     """A release with default values."""
     release = Release(site)
+    release.create_secrets()
     output = release.follow("helm test")
     assert "3 nodes, 3 up" in output
     assert " of 81.0 MiB" in output  # maxmemory fits the volume
@@ -33,7 +55,7 @@ def production_release(site: Site) -> Release:
     """A release with the production values, and so with TLS."""
     release = Release(site)
     release.use_production_values()
-    site.run(documented("helm test").splitlines()[0])  # creates the Secret
+    release.create_secrets(with_cluster_secret=False)
     release.follow("values-production.yaml")
     site.run("helm test resplock")
     return release

@@ -171,6 +171,14 @@ class Release:
             "resources": {"requests": {"cpu": "10m", "memory": "128Mi"}},  # to fit a small machine
         }
 
+    def create_secrets(self, *, with_cluster_secret: bool = True) -> None:
+        """Create the documented Secrets. A release with certificates needs only the password's."""
+        password, cluster = self.adapt(documented("--from-literal=password")).splitlines()
+        self.site.run(password)
+        if with_cluster_secret:
+            self.site.run(cluster)
+            self.values["clusterSecret"] = {"existingSecret": f"{self.name}-cluster"}
+
     def use_production_values(self) -> None:
         """Use the production values, scaled to one small machine, and create what they need."""
         values = yaml.safe_load(PRODUCTION_VALUES.read_text())

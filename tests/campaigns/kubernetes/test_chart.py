@@ -4,9 +4,7 @@ import json
 import re
 import shutil
 import subprocess
-from collections.abc import Iterator
 from pathlib import Path
-from typing import Any
 
 import pytest
 import yaml
@@ -16,11 +14,11 @@ from resplock.cli import main
 from tests import ROOT
 from tests.campaigns.kubernetes import chart
 from tests.campaigns.kubernetes.chart import CHART, Rejected, helm
+from tests.campaigns.kubernetes.objects import Objects, parse, pods, render, with_secret
 from tests.framework.monitoring import assert_pattern_alerts
 from tests.framework.releases import COMMITS, PREVIOUS
 
-Objects = dict[str, Any]
-"""Kubernetes objects by KIND/NAME."""
+pytestmark = pytest.mark.usefixtures("helm_on_path")
 
 EVERYTHING = """
 replicas: 5
@@ -28,6 +26,8 @@ image: {repository: registry.example.com/resplock, tag: 20261228, pullPolicy: Al
 imagePullSecrets: [{name: registry}]
 auth: {existingSecret: logins, usersKey: users, user: ops}
 tls: {enabled: true, issuerRef: {name: ca}, clientCertificates: required, clientSecret: client}
+clusterSecret: {existingSecret: nodes, key: keyfile}
+initialToken: clock
 maxmemory: 300Mi
 resources: {limits: {memory: 2Gi, cpu: 2}}
 storage: {size: 5Gi, className: fast}
@@ -63,12 +63,17 @@ VALID = {
     "missing values, as with --reuse-values": "{safeguards: null, serviceAccount: null, affinity: null, "
     "updateStrategy: null, commonLabels: null, clusterDomain: null, extraEnv: null, service: {type: null}}",
     "one node": "{replicas: 1, auth: {password: 'a: \"b\"'}, console: {enabled: true}}",
+    "one node without a secret": "{replicas: 1, clusterSecret: null}",
+    "certificates without a secret": "{tls: {enabled: true}, clusterSecret: null}",
+    "open cluster": "{settings: {protected-mode: false}, clusterSecret: null}",
+    "settings from elsewhere": "{extraEnvFrom: [{secretRef: {name: a}}], clusterSecret: null}",
+    "previous image": "{image: {tag: 0.12.0}, clusterSecret: null}",
     "nine nodes": "{replicas: 9, spread: {zones: none, hosts: none}}",
     "enabling TLS": "tls: {enabled: true, allowPlaintext: true, peers: optional}",
     "no memory limit": "{resources: null, maxmemory: 64Mi}",
     "decimal sizes": "{resources: {limits: {memory: 1.5G}}, storage: {size: 10000000000}}",
     "nothing optional": "{networkPolicy: {enabled: false}, podDisruptionBudget: {enabled: false}}",
-    "restore": "{restore: true, backup: {existingClaim: backups}}",
+    "restore": "{restore: true, backup: {existingClaim: backups}, clusterSecret: null}",
 }
 REJECTED = {
     "replicas: 0": "replicas",
@@ -97,6 +102,16 @@ REJECTED = {
     "{maxmemory: 103Mi, storage: {size: 9Gi}}": "limits.memory of at least 771Mi",
     "auth: {password: a, existingSecret: b}": "only one",
     "auth: {password: a, usersKey: b}": "your own Secret",
+    "clusterSecret: {}": "need a cluster secret.*openssl rand",
+    "clusterSecret: null": "need a cluster secret",
+    "{clusterSecret: {}, tls: {enabled: true, peers: optional}}": "need a cluster secret",
+    "{clusterSecret: {}, settings: {protected-mode: true}}": "need a cluster secret",
+    "{clusterSecret: {}, settings: {protected-mode: false}, auth: {password: a}}": "need a cluster secret",
+    "clusterSecret: {existingSecret: resplock}": "clients read that Secret",
+    "auth: {existingSecret: resplock-cluster}": "clients read that Secret",
+    "tls: {enabled: true, clientSecret: resplock-cluster}": "clients read that Secret",
+    "settings: {cluster-secret: a}": "settings.cluster-secret is not allowed",
+    "initialToken: micro": "initialToken",
     "tls: {existingSecret: a}": "tls.enabled is false",
     "tls: {enabled: true, issuerRef: {kind: Issuer}}": "needs a name",
     "tls: {enabled: true, issuerRef: {name: a}, existingSecret: b}": "only one",
@@ -117,42 +132,6 @@ REJECTED = {
     "commonLabels: {app: a}": "commonLabels.app is not allowed",
     "podLabels: {app: a}": "podLabels.app is not allowed",
 }
-
-
-class UniqueKeys(yaml.SafeLoader):
-    """Rejects duplicate keys, as Kubernetes does."""
-
-    def construct_mapping(self, node: Any, deep: bool = False) -> Any:
-        mapping = super().construct_mapping(node, deep)
-        assert len(mapping) == len(node.value), f"duplicate key {node.start_mark}"
-        return mapping
-
-
-@pytest.fixture(scope="module", autouse=True)
-def _helm_on_path() -> Iterator[None]:
-    fetched = subprocess.run([ROOT / "scripts/fetch", "helm"], capture_output=True, text=True)
-    if fetched.returncode:
-        pytest.skip(fetched.stderr)
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setenv("PATH", fetched.stdout.strip())
-        yield
-
-
-def parse(text: str) -> Objects:
-    objects = filter(None, yaml.load_all(text, UniqueKeys))
-    return {f"{each['kind']}/{each['metadata']['name']}": each for each in objects}
-
-
-def render(values: str = "", *flags: str, release: str = "resplock") -> Objects:
-    return parse(helm("template", release, CHART, "-n", "locks", "-f", "-", *flags, stdin=values))
-
-
-def pods(objects: Objects) -> Iterator[Any]:
-    """Yield all pods and pod templates."""
-    for each in objects.values():
-        template = each.get("spec", {}).get("jobTemplate", each).get("spec", {}).get("template")
-        if template or each["kind"] == "Pod":
-            yield template or each
 
 
 def variables(objects: Objects) -> dict[str, str]:
@@ -180,7 +159,7 @@ def test_chart_has_version_of_server() -> None:
 @pytest.mark.parametrize("name", VALID)
 def test_valid_values_give_restricted_pods(name: str, tmp_path: Path) -> None:
     """https://kubernetes.io/docs/concepts/security/pod-security-standards/#restricted"""
-    (tmp_path / "values.yaml").write_text(VALID[name])
+    (tmp_path / "values.yaml").write_text(with_secret(VALID[name]))
     helm("lint", "--strict", CHART, "--values", tmp_path / "values.yaml")
     objects = render(VALID[name])
     nodes = [pod for pod in pods(objects) if pod["metadata"]["labels"]["app"] == "resplock"]
@@ -355,6 +334,81 @@ def test_chart_generates_no_password() -> None:
     assert render("auth: {password: a}")["Secret/resplock"]["data"] == {"password": "YQ=="}
 
 
+def test_only_nodes_get_cluster_secret() -> None:
+    flags = ("--set=tls.peers=optional", "--is-upgrade")
+    objects = render(EVERYTHING, *flags)
+    assert objects == render(EVERYTHING, *flags)
+    assert not any(name.startswith("Secret/") for name in objects)
+    objects |= render(EVERYTHING, "--set=tls.peers=optional,restore=true")
+    assert len(list(pods(objects))) == 7
+    (node,) = (pod["spec"] for pod in pods(objects) if '"nodes"' in json.dumps(pod))
+    assert node == objects["StatefulSet/resplock"]["spec"]["template"]["spec"]
+    # Commands in the container would inherit a variable.
+    assert '"nodes"' not in json.dumps(node["containers"])
+    assert '"nodes"' not in json.dumps(render(EVERYTHING)), "certificates replace it"
+
+
+@pytest.mark.parametrize("setting", ["", "compact", "clock", "one"])
+def test_initial_token_reaches_nodes_and_restore(setting: str) -> None:
+    objects = render(f"{{restore: true, initialToken: '{setting}'}}")
+    assert variables(objects).get("RESPLOCK_INITIAL_TOKEN", "") == setting
+    (restore,) = objects["Pod/resplock-restore"]["spec"]["containers"]
+    expected = [{"name": "RESPLOCK_INITIAL_TOKEN", "value": setting}] if setting else None
+    assert restore.get("env") == expected
+
+
+def upgrade(installed: Objects, values: str, directory: Path, *, is_stopped: bool = False) -> str:
+    """Return why `helm upgrade` rejects values, or "". In a copy of the chart, files replace `lookup`."""
+    nodes = installed["StatefulSet/resplock"]
+    pod = nodes["spec"]["template"] | {
+        "metadata": nodes["spec"]["template"]["metadata"] | {"name": "resplock-0"},
+        "status": {"conditions": [{"type": "Ready", "status": "True"}]},
+    }
+    copy = Path(shutil.copytree(CHART, directory / "chart", dirs_exist_ok=True))
+    (copy / "StatefulSet").write_text(json.dumps(nodes))
+    (copy / "Pod").write_text(json.dumps({"items": [] if is_stopped else [pod]}))
+    checks = copy / "templates" / "upgrade-checks.yaml"
+    lookup = r'lookup "\S+" ("\w+") \.Release\.Namespace (""|\$name)'
+    checks.write_text(re.sub(lookup, r"fromJson (.Files.Get \1)", checks.read_text()))
+    try:
+        render(values, "--is-upgrade", chart=copy)
+    except Rejected as error:
+        return str(error)
+    return ""
+
+
+def test_upgrade_keeps_microsecond_tokens(previous_chart: Path, tmp_path: Path) -> None:
+    for installed in (render(chart=previous_chart), render("initialToken: clock")):
+        assert "`initialToken: clock`" in upgrade(installed, "", tmp_path, is_stopped=True)
+        for values in ("initialToken: clock", "initialToken: compact"):
+            assert not upgrade(installed, values, tmp_path, is_stopped=True)
+    assert not upgrade(render(), "", tmp_path)
+
+
+def test_upgrade_of_password_cluster_needs_full_stop_or_certificates(
+    previous_chart: Path, tmp_path: Path
+) -> None:
+    clock, both = "initialToken: clock\n", "tls: {enabled: true, peers: optional}\n"
+    installed = render(chart=previous_chart)
+    assert "Stop all pods first" in upgrade(installed, clock, tmp_path)
+    assert "Stop all pods first" in upgrade(installed, clock + both, tmp_path)
+    assert not upgrade(installed, clock, tmp_path, is_stopped=True)
+
+    first_step = clock + both + "image: {tag: 0.12.0}"
+    assert not upgrade(installed, first_step, tmp_path)
+    for installed in (render(first_step), render("tls: {enabled: true}", chart=previous_chart)):
+        assert not upgrade(installed, clock + "tls: {enabled: true}", tmp_path)
+
+
+def test_running_nodes_get_first_secret_without_stopping(tmp_path: Path) -> None:
+    single = render("{replicas: 1, clusterSecret: {}}")
+    assert "first with replicas=1" in upgrade(single, "replicas: 3", tmp_path)
+    assert not upgrade(single, "replicas: 1", tmp_path)
+    assert not upgrade(render("replicas: 1"), "replicas: 3", tmp_path)
+    is_open = render("{settings: {protected-mode: false}, clusterSecret: {}}")
+    assert not upgrade(is_open, "settings: {allow-plaintext-peers: true}", tmp_path)
+
+
 def test_alerts_are_ours_and_select_only_their_release(tmp_path: Path) -> None:
     objects = render("metrics: {serviceMonitor: true}")
     (endpoint,) = objects["ServiceMonitor/resplock"]["spec"]["endpoints"]
@@ -445,3 +499,13 @@ def test_compose_builds_image_once() -> None:
     for name, each in services.items():
         assert each["image"] == "resplock"
         assert name == builder or (each["pull_policy"], each["depends_on"]) == ("never", [builder])
+
+
+def test_compose_gives_cluster_secret_only_to_nodes() -> None:
+    services = yaml.safe_load((ROOT / "deploy" / "compose.yaml").read_text())["services"]
+    found = {
+        name: each["environment"].get("RESPLOCK_CLUSTER_SECRET") for name, each in services.items()
+    }
+    assert found.pop("console") is None
+    (value,) = set(found.values())
+    assert value.startswith("${RESPLOCK_CLUSTER_SECRET:?")

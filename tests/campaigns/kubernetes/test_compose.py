@@ -2,6 +2,7 @@
 
 import os
 import re
+import secrets
 import subprocess
 import urllib.request
 from collections.abc import Callable, Iterator
@@ -47,6 +48,7 @@ def shell(tmp_path: Path) -> Iterator[Shell]:
         "CONTAINERS_CONF": str(tmp_path / "containers.conf"),
         "CONTAINERS_STORAGE_CONF": str(tmp_path / "storage.conf"),
         "RESPLOCK_REQUIREPASS": "secret",
+        "RESPLOCK_CLUSTER_SECRET": secrets.token_hex(),
     }
 
     def run(script: str) -> str:

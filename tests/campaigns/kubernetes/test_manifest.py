@@ -46,7 +46,7 @@ def previous_manifest(site: Site) -> str:
 @pytest.fixture(scope="module")
 def release(site: Site, previous_manifest: str) -> Release:
     release = Release(site)
-    site.run(documented("helm test").splitlines()[0])  # creates the Secret
+    release.create_secrets(with_cluster_secret=False)
     release.follow("resplock certs")
     release.follow("kubernetes-tls.yaml")
     apply(release, previous_manifest, PREVIOUS_IMAGE)

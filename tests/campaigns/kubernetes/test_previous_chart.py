@@ -18,6 +18,7 @@ def release(site: Site) -> Release:
     (site.directory / "previous").mkdir()
     check_out(PREVIOUS, site.directory / "previous", "deploy/helm")
     release.follow("resplock certs")
+    release.create_secrets(with_cluster_secret=False)
     site.run(release.adapt(documented("helm test").replace("deploy/", "previous/deploy/")))
     return release
 
@@ -29,6 +30,8 @@ def workload(release: Release) -> Workload:
 
 def test_upgrade_with_node_down_waits_for_it(release: Release, workload: Workload) -> None:
     release.values["image"]["tag"] = CURRENT_TAG
+    assert "initialToken: clock" in release.rejection()
+    release.values["initialToken"] = "clock"
     claims = release.site.run("kubectl get pvc --output=jsonpath={..uid}")
     with workload.step(f"upgrade from {PREVIOUS} with a node down"):
         release.break_node(0)
@@ -54,7 +57,8 @@ def test_current_chart_rolls_back_previous_image(release: Release, workload: Wor
     site = release.site
     release.values["image"]["tag"] = PREVIOUS
     with workload.step(f"the current chart with the {PREVIOUS} image"):
-        site.run("helm upgrade resplock deploy/helm/resplock --reuse-values --wait --timeout 10m")
+        flags = "--reuse-values --set initialToken=clock --wait --timeout 10m"
+        site.run(f"helm upgrade resplock deploy/helm/resplock {flags}")
         release.wait_until_healthy()
         release.upgrade(replicas=5)
     with workload.step("rollback that removes nodes"):

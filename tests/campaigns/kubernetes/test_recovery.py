@@ -1,4 +1,4 @@
-"""Password rotation, restores and reinstalls. Each test can run alone."""
+"""Rotating the password and the cluster secret, restores and reinstalls. Each test can run alone."""
 
 import pytest
 
@@ -6,6 +6,7 @@ from tests.campaigns.kubernetes.checker import Impact
 from tests.campaigns.kubernetes.site import (
     Release,
     Workload,
+    documented,
 )
 
 pytestmark = pytest.mark.nightly
@@ -16,13 +17,25 @@ def test_password_rotation_rejects_no_client(release: Release, workload: Workloa
     site.environment["NEW_PASSWORD"] = "second-password"
     with workload.step("password rotation"):
         with site.port_forward():
-            assert release.follow("kubectl patch secret").startswith("OK")
+            assert release.follow(">$NEW_PASSWORD").startswith("OK")
             workload.configure(login="default:second-password")
-            assert release.follow("kubectl rollout restart").startswith("OK")
+            assert release.follow("<$PASSWORD").startswith("OK")
         release.wait_until_healthy()
     old = site.attempt('kubectl exec resplock-0 -- resplock status --password "$PASSWORD"')
     assert "wrong user or password" in old.stderr
     site.environment["PASSWORD"] = "second-password"
+
+
+def test_cluster_secret_rotation_keeps_locks(release: Release, workload: Workload) -> None:
+    def stored() -> str:
+        return release.site.get("secret/resplock-cluster")["data"]["secret"]
+
+    old = stored()
+    with workload.step("cluster secret rotation"):
+        release.site.run(documented("$OLD,$NEW") + documented('\\"$NEW\\"'))
+        release.wait_until_healthy()
+    assert stored() != old
+    assert len(stored()) == len(old)
 
 
 def test_restore_keeps_locks_of_backup(release: Release, workload: Workload) -> None:
@@ -43,9 +56,9 @@ def test_restore_keeps_locks_of_backup(release: Release, workload: Workload) -> 
     assert (release.acquire("before-backup"), release.acquire("after-backup")) == (False, True)
 
 
-def reinstall(release: Release, chart: str = "deploy/helm/resplock") -> None:
+def reinstall(release: Release) -> None:
     release.follow("helm uninstall")
-    release.site.run(f"helm install resplock {chart} -f values.yaml --wait")
+    release.site.run("helm install resplock deploy/helm/resplock -f values.yaml --wait")
     release.wait_until_healthy()
 
 
@@ -58,13 +71,9 @@ def test_reinstall_continues_with_higher_tokens(release: Release, workload: Work
 
 def test_drill_detects_reinstall_without_clock_tokens(release: Release, workload: Workload) -> None:
     """The control. It must be the last test, because the store rejects all writes afterward."""
-    release.site.run(
-        "cp -rL deploy/helm/resplock broken; "
-        "sed -i '/RESPLOCK_AUTO_JOIN/{p;s/AUTO_JOIN/INITIAL_TOKEN/;s/true/one/}' "
-        "broken/templates/statefulset.yaml"
-    )
+    release.values["initialToken"] = "one"
     with (
         pytest.raises(AssertionError, match="the fencing token went from"),
         workload.step("broken reinstall", Impact.NEW_CLUSTER),
     ):
-        reinstall(release, "./broken")
+        reinstall(release)

@@ -1,5 +1,6 @@
 """Releases with TLS. Two of them share a namespace."""
 
+import secrets
 import socket
 import ssl
 import urllib.request
@@ -47,7 +48,7 @@ def release(site: Site) -> Release:
         "podSecurityContext": {"runAsUser": 1000680000, "runAsGroup": None, "fsGroup": 1000680000},
         "settings": {"tls-auto-reload-interval": 2},
     }
-    site.run(release.adapt(documented("helm test").partition("\n")[2]))
+    release.follow("helm test")
     return release
 
 
@@ -152,7 +153,9 @@ def test_second_release_enables_tls_while_running(release: Release, workload: Wo
     site = release.site
     other = Release(site)
     other.values["auth"] = {"password": "other-password"}
-    site.run(other.adapt(documented("helm test").partition("\n")[2]))
+    other.values["clusterSecret"] = {"existingSecret": "nodes", "key": "keyfile"}
+    site.apply("Secret", "nodes", stringData={"keyfile": secrets.token_hex()})
+    other.follow("helm test")
     other_workload = Workload(other, "redis://resplock:7379", "default:other-password")
     site.run("rm -rf certs")
     other.follow("resplock certs")

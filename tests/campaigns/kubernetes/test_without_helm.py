@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 
 from tests.campaigns.kubernetes.checker import Impact
-from tests.campaigns.kubernetes.site import Release, Site, Workload, documented, until
+from tests.campaigns.kubernetes.site import Release, Site, Workload, until
 
 pytestmark = pytest.mark.nightly
 
@@ -18,7 +18,7 @@ def apply(release: Release, **values: Any) -> None:
 @pytest.fixture(scope="module")
 def release(site: Site) -> Release:
     release = Release(site)
-    site.run(documented("helm test").splitlines()[0])  # creates the Secret
+    release.create_secrets(with_cluster_secret=False)
     release.follow("resplock certs")
     # The manifest's own values mount the optional Secret of kubernetes-tls.yaml at the same path.
     apply(release, tls={"enabled": True}, extraVolumes=[], extraVolumeMounts=[], extraEnvFrom=[])

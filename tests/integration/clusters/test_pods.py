@@ -91,10 +91,10 @@ def test_pod_rejoins_with_new_address_and_empty_volume(pods: Cluster, net: Netwo
 
 @pytest.mark.slow
 def test_locks_survive_upgrade_that_moves_pods(pods: Cluster, net: Network, tmp_path: Path) -> None:
-    """One of them loses its volume at the same time."""
+    """The cluster is open, so it upgrades pod by pod. One of them loses its volume at the same time."""
     released = {"PYTHONPATH": str(check_out(PREVIOUS, tmp_path, "resplock"))}
     for node in pods:
-        node.settings = released
+        node.settings, node.secret = released, ""
     pods.start()
     version = take_lock(pods)
     for node in pods:

@@ -1,7 +1,9 @@
 """The files in deploy/, checked with a real Prometheus where they concern it."""
 
 import json
+import os
 import re
+import shlex
 import shutil
 import socket
 import ssl
@@ -18,6 +20,7 @@ import pytest
 
 from tests import ROOT
 from tests.framework import certificates, pages
+from tests.framework.cluster import SECRET
 from tests.framework.fixtures import MakeCluster, MakeServer
 from tests.framework.monitoring import assert_pattern_alerts
 from tests.framework.ports import Ports
@@ -341,6 +344,38 @@ def test_postinst_succeeds_after_settings_file_was_deleted(tmp_path: Path) -> No
     script = ROOT / "deploy" / "debian" / "postinst"
     done = subprocess.run(["/bin/sh", script, "configure", "0.3.0"], env={"PATH": str(tmp_path)})
     assert done.returncode == 0
+
+
+@pytest.mark.parametrize(
+    ("settings", "warns"),
+    [("", False), ("{members}", True), ('{members}\ncluster-secret = "{secret}"', False)],
+    ids=["single node", "member without secret", "member"],
+)
+def test_postinst_warns_of_missing_cluster_secret(
+    settings: str, warns: bool, tmp_path: Path, ports: Ports
+) -> None:
+    """The stub for runuser runs the real check."""
+    own, other = ports.take(), ports.take()
+    members = f'cluster = "n1=127.0.0.1:{own}@{ports.take()},n2=127.0.0.1:{other}@{ports.take()}"'
+    config = tmp_path / "resplock.toml"
+    config.write_text(
+        f'port = {own}\ndata-dir = "{tmp_path}/data"\nrequirepass = "a"\n'
+        + settings.format(members=members, secret=SECRET)
+    )
+    programs = dict.fromkeys(("adduser", "install", "chown", "systemctl"), "true")
+    programs["runuser"] = f'shift 4; exec {shlex.join(COMMAND)} "$@"'
+    for name, does in programs.items():
+        (tmp_path / name).write_text(f"#!/bin/sh\n{does}\n")
+        (tmp_path / name).chmod(0o755)
+    script = (ROOT / "deploy" / "debian" / "postinst").read_text()
+    words = ("/bin/sh", "-c", script.replace("/etc/resplock.toml", str(config)), "postinst")
+    done = run(*words, "configure", "0.12.0", settings={"PATH": f"{tmp_path}:{os.defpath}"})
+    assert done.status == 0, done
+    if warns:
+        assert "openssl rand" in done.errors
+        assert "upgrading.md" in done.errors
+    else:
+        assert not done.errors
 
 
 class Prometheus:

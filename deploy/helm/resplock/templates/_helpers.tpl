@@ -79,6 +79,21 @@ annotations: {{- toYaml . | nindent 2 }}
 { secretKeyRef: { name: {{ include "resplock.secret" . | quote }}, key: {{ .Values.auth.passwordKey | quote }} } }
 {{- end }}
 
+{{/* Not empty if the nodes use a cluster secret. Certificates replace it, and a 0.12 image does not support it. */}}
+{{- define "resplock.usesClusterSecret" -}}
+{{- $isOld := and (hasPrefix "0.12." (include "resplock.tag" .)) (not .Values.image.digest) -}}
+{{- if not (or $isOld (eq (include "resplock.peerTls" .) "yes")) }}true{{ end -}}
+{{- end }}
+
+{{/* The name of the Secret with the cluster secret. Empty if the nodes get none. */}}
+{{- define "resplock.clusterSecret" -}}
+{{- if include "resplock.usesClusterSecret" . }}{{ dig "existingSecret" "" (.Values.clusterSecret | default dict) }}{{ end -}}
+{{- end }}
+
+{{- define "resplock.clusterSecretKey" -}}
+{{- dig "key" "secret" (.Values.clusterSecret | default dict) -}}
+{{- end }}
+
 {{- define "resplock.tlsSecret" -}}
 {{- .Values.tls.existingSecret | default (print (include "resplock.name" .) "-tls") -}}
 {{- end }}

@@ -31,6 +31,9 @@ spec:
     - name: restore
       {{- include "resplock.container" . | nindent 6 }}
       command: [sleep, infinity]
+      {{- with .Values.initialToken }}
+      env: [{ name: RESPLOCK_INITIAL_TOKEN, value: {{ . }} }]
+      {{- end }}
       resources: {{ include "resplock.dataResources" . }}
       volumeMounts:
         - { name: data, mountPath: /data }

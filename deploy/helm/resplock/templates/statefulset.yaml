@@ -2,6 +2,10 @@
 {{- $selector := include "resplock.selector" . -}}
 {{- $tls := .Values.tls -}}
 {{- $stopWait := include "resplock.stopWait" . -}}
+{{- $secret := include "resplock.clusterSecret" . -}}
+{{- $secretKey := include "resplock.clusterSecretKey" . -}}
+{{- /* Commands in the container inherit a variable. But a file cannot be optional: a node rejects a missing one. */ -}}
+{{- $mountsSecret := and $secret (not (dig "optional" false (.Values.clusterSecret | default dict))) -}}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -62,6 +66,12 @@ spec:
               valueFrom: { fieldRef: { fieldPath: metadata.name } }
             - name: RESPLOCK_REQUIREPASS
               valueFrom: {{ include "resplock.password" . }}
+            {{- if $mountsSecret }}
+            - { name: RESPLOCK_CLUSTER_SECRET_FILE, value: /etc/resplock/cluster-secret/secret }
+            {{- else if $secret }}
+            - name: RESPLOCK_CLUSTER_SECRET
+              valueFrom: { secretKeyRef: { name: {{ quote $secret }}, key: {{ quote $secretKey }}, optional: true } }
+            {{- end }}
             - name: POD_NAMESPACE
               valueFrom: { fieldRef: { fieldPath: metadata.namespace } }
             # Clients discover the nodes by these host names, so the names must also resolve in other namespaces.
@@ -73,6 +83,12 @@ spec:
             - { name: RESPLOCK_AUTO_JOIN, value: "true" }
             - { name: RESPLOCK_AUTO_REMOVE, value: "true" }
             - { name: RESPLOCK_STOP_WAIT, value: {{ quote $stopWait }} }
+            {{- with .Values.initialToken }}
+            - { name: RESPLOCK_INITIAL_TOKEN, value: {{ . }} }
+            {{- else }}
+            # If 0.12.0 or earlier created the cluster, uncomment this, or a reinstall would lower its fencing tokens.
+            # - { name: RESPLOCK_INITIAL_TOKEN, value: clock }
+            {{- end }}
             - { name: RESPLOCK_METRICS_PORT, value: "9379" }
             {{- with .Values.metrics.lockAgePatterns }}
             {{- /* Kubernetes would expand $(NAME), and reduces $$ to $. */}}
@@ -144,6 +160,9 @@ spec:
             - { name: data, mountPath: /data }
             - { name: tmp, mountPath: /tmp }
             - { name: members, mountPath: /etc/resplock/cluster, readOnly: true }
+            {{- if $mountsSecret }}
+            - { name: cluster-secret, mountPath: /etc/resplock/cluster-secret, readOnly: true }
+            {{- end }}
             {{- if .Values.auth.usersKey }}
             - { name: auth, mountPath: /etc/resplock/auth, readOnly: true }
             {{- end }}
@@ -154,6 +173,10 @@ spec:
       volumes:
         - { name: tmp, emptyDir: {} }
         - { name: members, configMap: { name: {{ $name }}-members } }
+        {{- if $mountsSecret }}
+        - name: cluster-secret
+          secret: { secretName: {{ quote $secret }}, defaultMode: 0440, items: [{ key: {{ quote $secretKey }}, path: secret }] }
+        {{- end }}
         {{- with .Values.auth.usersKey }}
         - name: auth
           secret:

@@ -75,6 +75,17 @@
 {{- end }}
 {{- end }}
 
+{{- $secret := dig "existingSecret" "" (.Values.clusterSecret | default dict) }}
+{{- if and $secret (has $secret (list (include "resplock.secret" .) .Values.tls.clientSecret)) }}
+{{- fail (printf "clusterSecret.existingSecret must not be %s, because clients read that Secret, and the cluster secret gives full control; create a separate one" $secret) }}
+{{- end }}
+{{- /* The chart sees neither an empty password, which an open cluster has, nor the variables of extraEnvFrom. */}}
+{{- $isUnprotected := regexMatch "^(false|no?|off|f|0)$" (get (.Values.settings | default dict) "protected-mode" | toString | lower) }}
+{{- $mayStart := or .Values.extraEnvFrom (and $isUnprotected (not .Values.auth.password) (not .Values.auth.usersKey)) }}
+{{- if and (gt (int .Values.replicas) 1) (include "resplock.usesClusterSecret" .) (not (or $secret $mayStart .Values.restore)) }}
+{{- fail (printf "several replicas need a cluster secret, or tls.enabled=true with tls.peers=required. Run `kubectl create secret generic %s-cluster --from-literal=%s=$(openssl rand -hex 32)`, and set clusterSecret.existingSecret=%s-cluster. If the cluster runs 0.12.0, first read docs/upgrading.md#clusters-with-a-password" $name (include "resplock.clusterSecretKey" .) $name) }}
+{{- end }}
+
 {{- range $pattern, $_ := .Values.metrics.lockAgePatterns }}
 {{- if or (gt (len $pattern) 128) (not (regexMatch "^[^,\\pZ\\pC]+$" $pattern)) }}
 {{- fail (printf "metrics.lockAgePatterns has the invalid pattern %q: expected printable text of at most 128 bytes, with ? for a comma or a space" $pattern) }}
@@ -82,9 +93,10 @@
 {{- end }}
 
 {{- $managed := list "alone" "announce-host" "announce-port" "announce-tls-port" "auto-join" "auto-remove" "cluster"
-    "cluster-file" "data-dir" "disk-size" "host" "initial-token" "join" "lock-age-patterns" "maxmemory" "metrics-host"
-    "metrics-port" "node-id" "peer-port" "port" "requirepass" "requirepass-file" "stop-wait" "tls-auth-clients"
-    "tls-ca-cert-file" "tls-cert-file" "tls-cluster" "tls-key-file" "tls-port" "users-file" }}
+    "cluster-file" "cluster-secret" "cluster-secret-file" "data-dir" "disk-size" "host" "initial-token" "join"
+    "lock-age-patterns" "maxmemory" "metrics-host" "metrics-port" "node-id" "peer-port" "port" "requirepass"
+    "requirepass-file" "stop-wait" "tls-auth-clients" "tls-ca-cert-file" "tls-cert-file" "tls-cluster" "tls-key-file"
+    "tls-port" "users-file" }}
 {{- $known := .Files.Lines "files/settings.txt" }}
 {{- range $key, $_ := .Values.settings }}
 {{- if has $key $managed }}
