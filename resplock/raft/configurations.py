@@ -138,7 +138,7 @@ def with_unlisted(configuration: Configuration, id: str) -> Configuration:
 
 def with_level(configuration: Configuration, level: int) -> Configuration:
     """Return the configuration with the feature level set to `level`."""
-    return replace(configuration, level=level)
+    return replace(configuration, level=level, upgrade_delay=None)
 
 
 def with_tombstones(removed: tuple[str, ...], *removed_servers: str) -> tuple[str, ...]:
@@ -164,8 +164,10 @@ def validate_change(old: Configuration, new: Configuration) -> ChangeRejection |
     if new.level != old.level:
         is_raised = new.level > old.level and new == with_level(old, new.level)
         return None if is_raised else ChangeRejection.INVALID_LEVEL_CHANGE
-    # Unblocking a removed ID changes no member, only the tombstones.
-    if new in [with_unlisted(old, id) for id in blocked_ids(old)]:
+    # Unblocking a removed ID changes no member, and neither does the upgrade delay.
+    if new in [with_unlisted(old, id) for id in blocked_ids(old)] or (
+        new != old == replace(new, upgrade_delay=old.upgrade_delay)
+    ):
         return None
     before, after = _servers(old), _servers(new)
     changed = [key for key in before.keys() | after.keys() if before.get(key) != after.get(key)]

@@ -64,6 +64,14 @@ class Member(msgspec.Struct, frozen=True, gc=False, array_like=True):
     peer_address: str = ""
 
 
+class UpgradeDelay(msgspec.Struct, frozen=True, gc=False, array_like=True):
+    """The leader of `term` attests that all members have supported `level` since this replicated time."""
+
+    level: Natural
+    term: Natural
+    since_ms: Natural
+
+
 class Configuration(msgspec.Struct, frozen=True, gc=False, array_like=True):
     """The voters and learners of a cluster, each sorted by id, the removed servers, and the feature level."""
 
@@ -73,6 +81,8 @@ class Configuration(msgspec.Struct, frozen=True, gc=False, array_like=True):
     """Tombstones (`id/uuid`) of the most recently removed servers, oldest first. They cannot rejoin."""
     level: Natural = 1
     """The feature level. A server that does not support it cannot apply later entries."""
+    upgrade_delay: UpgradeDelay | None = None
+    """Release 0.12 ignores this field, and drops it from what it writes."""
 
 
 class SnapshotMeta(msgspec.Struct, frozen=True, gc=False, array_like=True):

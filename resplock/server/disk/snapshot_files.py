@@ -25,6 +25,7 @@ from typing import BinaryIO
 
 import msgspec
 import structlog
+from msgspec.structs import replace
 
 from resplock.errors import CorruptSnapshot, StorageError, UnsupportedFormat
 from resplock.raft.entries import SnapshotMeta
@@ -196,7 +197,9 @@ def read_stream(
     """Read an open file like `read_file`, and close it at the end. `path` is used only in errors."""
     try:
         found = _read_header(file, path)
-        if expected not in (None, found):
+        # A sender of release 0.12 passes the file on, but drops the upgrade delay from its offer.
+        without_delay = replace(found.configuration, upgrade_delay=None)
+        if expected not in (None, found, replace(found, configuration=without_delay)):
             raise _corrupt(path, f"its header says {found}, not {expected}")
     except BaseException:
         file.close()

@@ -390,9 +390,7 @@ class _IncomingSnapshot:
 
 def _open_to_send(path: Path, meta: SnapshotMeta) -> tuple[int, Offer]:
     """Verify and open the file. Return its descriptor and the `Offer` to send. Raises CorruptSnapshot."""
-    found = snapshot_files.verify(path)
-    if found != meta:
-        raise CorruptSnapshot(f"{path}: its header contains {found}, expected {meta}.")
+    snapshot_files.verify(path)
     with storage_errors(path, "open the snapshot"):
         file = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
         try:

@@ -237,6 +237,32 @@ def test_rolling_upgrade_can_be_rolled_back_until_level_rises(
     assert_consistent(cluster.start())
 
 
+def test_upgrade_delay_survives_restart_but_not_rollback(
+    make_cluster: MakeCluster, release: Release
+) -> None:
+    cluster = start_all(make_cluster(1, "--upgrade-after=100"), release, PREVIOUS)
+    wait_for_level(cluster, LEVELS[PREVIOUS])
+
+    def seconds_left() -> int:
+        found = eventually(
+            lambda: re.search(r"in (\d+) seconds", cluster.leader().status()["upgrade"])
+        )
+        return int(found[1])
+
+    start_all(cluster, release, __version__)
+    eventually(lambda: seconds_left() <= 97)
+    cluster.leader().call("SET", "key", "value")  # an idle node logs its clock only every 5 s
+    take_snapshot(cluster.leader())
+    start_all(cluster, release, __version__)
+    assert seconds_left() <= 97
+
+    assert (
+        start_all(cluster, release, PREVIOUS).leader().call_when_available("GET", "key") == b"value"
+    )
+    start_all(cluster, release, __version__)
+    assert seconds_left() > 97
+
+
 @pytest.mark.slow
 def test_rolling_upgrade_with_password_slow_disks_and_large_values(
     make_cluster: MakeCluster, release: Release, tmp_path: Path

@@ -295,13 +295,15 @@ def test_transfer_messages_round_trip() -> None:
 
 
 def test_transfer_messages_match_released_version_1_bytes() -> None:
-    """A change to these bytes needs a new version of the peer protocol."""
+    """Except for an appended field, a change to these bytes needs a new version of the peer protocol."""
     of_0_1_0 = (
         f"940194090205939194a26e31a27531a3613a31a3613a329090ce002c04d2ce{zlib.crc32(FILE):08x}"
     )
-    assert snapshot_transfer.decode_from_sender(bytes.fromhex(of_0_1_0)) == MESSAGES[0]
+    of_0_12_0 = of_0_1_0.replace("0205939194", "0205949194").replace("9090ce", "909001ce")
+    for released in (of_0_1_0, of_0_12_0):
+        assert snapshot_transfer.decode_from_sender(bytes.fromhex(released)) == MESSAGES[0]
     assert [snapshot_transfer.encode(message).hex() for message in MESSAGES] == [
-        f"940194090205949194a26e31a27531a3613a31a3613a32909001ce002c04d2ce{zlib.crc32(FILE):08x}",
+        f"940194090205959194a26e31a27531a3613a31a3613a32909001c0ce002c04d2ce{zlib.crc32(FILE):08x}",
         "94020701c40464617461",
         "920303",
         "9204c3",

@@ -33,6 +33,8 @@ class LevelChecker:
         """The level of the last committed configuration entry."""
         self._upgraded_at = {NodeId(f"n{number + 1}"): NEVER for number in range(knobs.servers)}
         """When each of the initial servers first ran the newest release."""
+        self._old_terms: dict[int, int] = {}
+        """When each leader with the previous release was elected, by term."""
         self.is_raise_requested = False
         """Whether the operator has sent RAFT.UPGRADE, which ends the delay."""
         self.stored_term = 0
@@ -42,6 +44,11 @@ class LevelChecker:
         """Record a new process's release."""
         if process.release == levels.NEWEST and self._upgraded_at.get(process.id) == NEVER:
             self._upgraded_at[process.id] = process.world.now
+
+    def appended(self, leader: Process) -> None:
+        """Record that a leader has appended an entry."""
+        if leader.release < levels.NEWEST:
+            self._old_terms.setdefault(leader.core.term, leader.world.now)
 
     def check_proposal(self, leader: Process, entry: Entry) -> None:
         """I100: check a batch of commands that a leader has appended."""
@@ -61,12 +68,19 @@ class LevelChecker:
                     f"I101: {leader.id} raises the level to {raised.level} without {member.id}"
                 )
             # A server that was added later may have joined during the delay.
-            waited = leader.world.now - self._upgraded_at.get(member.id, -NEVER)
-            is_early = waited * self._simulation.rate_max < (UPGRADE_AFTER_MS - 1) * MS
-            if is_early and not self.is_raise_requested:
-                raise Violation(
-                    f"I55: {leader.id} raises the level {waited // MS} ms after upgrading {member.id}"
-                )
+            self._check_delay(
+                leader, self._upgraded_at.get(member.id, -NEVER), f"upgrading {member.id}"
+            )
+        for term in sorted(
+            {entry.term for entry in self._simulation.safety.history} & set(self._old_terms)
+        ):
+            self._check_delay(leader, self._old_terms[term], f"term {term} of the previous release")
+
+    def _check_delay(self, leader: Process, since: int, event: str) -> None:
+        waited = leader.world.now - since
+        is_early = waited * self._simulation.rate_max < (UPGRADE_AFTER_MS - 1) * MS
+        if is_early and not self.is_raise_requested:
+            raise Violation(f"I55: {leader.id} raises the level {waited // MS} ms after {event}")
 
     def check_committed(self, entry: Entry) -> None:
         """Check a configuration entry that was applied for the first time."""

@@ -164,6 +164,7 @@ class SafetyChecker:
             assert entry is not None
             self._appended[entry.term, entry.first] = self._world.now
             last = entry.last
+            self.levels.appended(process)
             if entry.kind is EntryKind.BATCH:
                 self.levels.check_proposal(process, entry)
             elif entry.kind is EntryKind.CONFIG:

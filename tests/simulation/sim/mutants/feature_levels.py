@@ -85,7 +85,43 @@ def admission_ignores_commands_in_transactions(patch: Patch) -> None:
 )
 def feature_level_rises_without_delay(patch: Patch) -> None:
     """I55: the operator has no time to roll back."""
-    edit_source(patch, Upgrade.poll, "self._after_ms <= now_ms - since_ms", "self._after_ms")
+    edit_source(patch, Upgrade.poll, "self._after_ms <= now_ms - since_ms", "True")
+
+
+@detected_by("unit/node/cluster/test_upgrade.py", "test_leader_changes_do_not_reset_upgrade_delay")
+def upgrade_delay_restarts_with_each_leader(patch: Patch) -> None:
+    """The level never rises if the leader changes more often than the delay."""
+    edit_source(patch, Upgrade.on_elected, "= logged.since_ms", "= None")
+
+
+@detected_by(
+    "unit/node/cluster/test_upgrade.py", "test_term_of_another_release_resets_upgrade_delay"
+)
+def upgrade_delay_survives_leader_of_previous_release(patch: Patch) -> None:
+    """I55: after a rollback of all nodes, the second upgrade has no rollback period."""
+    edit_source(patch, Upgrade.on_elected, "(logged.level, logged.term) == current", "True")
+
+
+@detected_by(
+    "unit/node/cluster/test_upgrade.py",
+    "test_next_leader_knows_that_rollback_has_reset_upgrade_delay",
+)
+def reset_of_upgrade_delay_is_not_logged(patch: Patch) -> None:
+    """I55: the next leader continues the delay from before a rollback."""
+    edit_source(
+        patch, MembershipManager.work, "and not is_upgrade_due", "and delay and not is_upgrade_due"
+    )
+
+
+@detected_by(
+    "unit/node/cluster/test_upgrade.py",
+    "test_restarts_of_idle_single_node_do_not_reset_upgrade_delay",
+)
+def idle_leader_logs_no_clock_during_upgrade_delay(patch: Patch) -> None:
+    """Each restart of an idle cluster loses the time since its last entry."""
+    edit_source(
+        patch, Leader._propose_clock, "self.core.configuration.upgrade_delay is not None", "False"
+    )
 
 
 @detected_by("unit/node/cluster/test_upgrade.py", "test_node_on_older_release_blocks_upgrade")

@@ -1,14 +1,24 @@
 """The feature level rises to the floor immediately, and above it only when every member supports that."""
 
 import pytest
+from msgspec.structs import replace
 
-from resplock import levels
+from resplock import levels, limits
 from resplock.errors import CommandError
 from resplock.node.admin_requests import RaiseLevel, RemoveServer
 from resplock.operations import DbSize, Done, Granted
 from resplock.raft.entries import EntryKind
 from resplock.types import NodeId
-from tests.unit.node.servers import Caller, Trio, acquire, lose_leadership
+from tests.unit.node.servers import (
+    Caller,
+    Server,
+    Trio,
+    acquire,
+    current_leader_id,
+    leader_of,
+    lose_leadership,
+    pass_until,
+)
 
 OLD, NEW = levels.FLOOR, levels.NEWEST
 WAIT_MS = 2_000
@@ -95,6 +105,74 @@ def test_rollback_resets_upgrade_delay() -> None:
     assert levels_of(trio) == [OLD] * 3
     trio.pass_time(1_000)
     assert levels_of(trio) == [NEW] * 3
+
+
+def hand_over(trio: Trio, name: str) -> None:
+    leader_of(trio).node.core.transfer(NodeId(name))
+    trio.pass_time(100)
+    assert trio[name].node.core.is_leader
+
+
+def restart(server: Server, newest: int) -> None:
+    """Restart a single node from a snapshot, with this release."""
+    server.snapshot()
+    server.settings = replace(server.settings, newest_level=newest)
+    server.start()
+    server.lead()
+
+
+def test_leader_changes_do_not_reset_upgrade_delay() -> None:
+    trio = trio_of(NEW, NEW, NEW)
+    for name in ("n2", "n3", "n1"):
+        trio.pass_time(400)
+        hand_over(trio, name)
+    assert levels_of(trio) == [OLD] * 3
+    assert status(trio) == f"feature level {NEW} takes effect in 1 seconds, or with RAFT.UPGRADE"
+    trio.pass_time(1_000)
+    assert levels_of(trio) == [NEW] * 3
+    assert trio["n1"].node.core.configuration.upgrade_delay is None
+
+
+def test_next_leader_knows_that_rollback_has_reset_upgrade_delay() -> None:
+    trio = trio_of(NEW, NEW, NEW)
+    trio.pass_time(WAIT_MS - 500)
+    trio.update("n2", OLD)
+    trio.pass_time(200)
+    trio.unlink(trio["n1"])  # so that n1 does not see the second upgrade
+    trio.isolated = {"n1"}
+    trio.update("n2", NEW)
+    trio["n1"].node.link_down(NodeId("n2"))
+    pass_until(trio, lambda: current_leader_id(trio) in ("n2", "n3"))
+    trio.isolated = set()
+    trio.link(trio["n1"])
+    trio.pass_time(WAIT_MS - 500)
+    assert levels_of(trio) == [OLD] * 3
+    trio.pass_time(1_000)
+    assert levels_of(trio) == [NEW] * 3
+
+
+def test_restarts_of_idle_single_node_do_not_reset_upgrade_delay() -> None:
+    uptime_ms = limits.TIMESTAMP_LOG_INTERVAL_MS + 100
+    server = Server(level=OLD, upgrade_after_ms=5 * uptime_ms // 2).lead()
+    for expected in (OLD, OLD, NEW):
+        restart(server, NEW)
+        server.pass_time(uptime_ms)
+        assert server.node.table.feature_level == expected
+
+
+@pytest.mark.parametrize("other", [OLD, NEW + 1])
+def test_term_of_another_release_resets_upgrade_delay(other: int) -> None:
+    """After a rollback of all nodes, no node of this release has seen a member of the previous one."""
+    server = Server(level=OLD, upgrade_after_ms=WAIT_MS).lead()
+    server.pass_time(WAIT_MS - 500)
+    server.do(acquire("a"))
+    restart(server, other)
+    server.pass_time(100)
+    restart(server, NEW)
+    server.pass_time(WAIT_MS - 200)
+    assert server.node.table.feature_level == OLD
+    server.pass_time(400)
+    assert server.node.table.feature_level == NEW
 
 
 @pytest.mark.parametrize("asked", ["n1", "n2"])

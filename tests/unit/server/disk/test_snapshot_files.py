@@ -5,9 +5,10 @@ from pathlib import Path
 
 import msgspec
 import pytest
+from msgspec.structs import replace
 
 from resplock.errors import CorruptSnapshot, StorageError, UnsupportedFormat
-from resplock.raft.entries import SnapshotMeta
+from resplock.raft.entries import SnapshotMeta, UpgradeDelay
 from resplock.server.disk import snapshot_files
 from resplock.server.disk.snapshot_files import SnapshotWriter
 from tests.unit.server.disk.tools import flip, meta_at, take_snapshot
@@ -38,6 +39,13 @@ def test_snapshot_without_chunks_round_trips(directory: Path) -> None:
     SnapshotWriter(directory, meta_at(5)).commit()
     assert snapshot_files.latest(directory) == meta_at(5)
     assert list(snapshot_files.read(directory, meta_at(5))) == []
+
+
+def test_snapshot_is_accepted_from_sender_that_ignores_upgrade_delay(directory: Path) -> None:
+    offered = meta_at(5)
+    configuration = replace(offered.configuration, upgrade_delay=UpgradeDelay(22, 1, 70))
+    take_snapshot(directory, replace(offered, configuration=configuration), CHUNKS)
+    assert list(snapshot_files.read(directory, offered)) == CHUNKS
 
 
 def test_missing_directory_has_no_snapshots(directory: Path) -> None:
