@@ -252,6 +252,8 @@ CONTENDED_MS: Final = 3 * REJECTIONS_LOG_INTERVAL_MS
 """How long after the last rejected attempt the workload counts as contended."""
 UNIX_OFFSET_DRIFT_MS: Final = 1_000
 """A new Unix time offset is logged when the logged one is off by this much."""
+UNIX_TIME_ERROR_MS: Final = 20
+"""The error that needs no correction: in a follower's Unix time, and in the offset after an election."""
 ELECTION_TIMEOUT_MS_DEFAULT: Final = 500
 LEADER_PRIORITY_DEFAULT: Final = 1
 LEADER_PROBATION_MS = 10_000

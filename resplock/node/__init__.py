@@ -72,7 +72,7 @@ Shared by all:
     replay.py                applying entries without clients; leaving out skipped commands
     messages.py              peer messages other than Raft's
     admin_requests.py        operators' requests
-    clock.py                 the replicated clock
+    clock.py                 the replicated clock, and the cluster's Unix time
     settings.py              node settings
 
 Invariants:

@@ -74,7 +74,7 @@ class RaftCore(Replica):
     runtime drains), and:
 
     - `clock_ms`: the replicated clock. The core sets it when this server is elected. After that, `Node`
-      advances it before `tick`, `propose` and `ready`.
+      advances it before `tick`, `propose` and `ready`. It also sets `unix_offset_ms`, for heartbeats.
     - `quorum_first`: whether new entries go immediately only to enough followers to form a quorum with the
       leader, and to the others in bulk on each tick. A slow follower is swapped for another one. Each append
       costs its receiver a turn and a sync, so this mode is fastest under light load. Under heavy load, it is

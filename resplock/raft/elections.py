@@ -454,7 +454,7 @@ def become_leader(replica: Replica) -> None:
     replica.events.append(LeaderFound(replica.id, replica.term))
     log = replica.log
     replica.clock_ms = TimestampMs(max(log.last_timestamp_ms, replica.leader_clock_ms))
-    replica.heartbeat_elapsed = 0
+    replica.heartbeat_elapsed = replica.unix_offset_ms = 0
     replica.uncommitted_bytes = 0
     replica.cancel_early_campaign()
     if replica.lease is not None:

@@ -131,6 +131,8 @@ class Heartbeat(_Message, frozen=True, gc=False, array_like=True, tag=7):
     clock_ms: Natural
     round: Natural
     """The leader's latest ReadIndex round, which the reply echoes (thesis 6.4)."""
+    unix_offset_ms: int = 0
+    """Unix time minus `clock_ms`; 0 if the leader has not confirmed it yet. Raft only carries it."""
 
 
 class HeartbeatReply(_Message, frozen=True, gc=False, array_like=True, tag=8):

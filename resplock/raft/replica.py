@@ -114,6 +114,7 @@ class Replica:
         "transfer_started_at",
         "transferee",
         "uncommitted_bytes",
+        "unix_offset_ms",
         "verified_index",
         "vote",
         "vote_ticks",
@@ -206,6 +207,7 @@ class Replica:
         self.stepped_down_at = 0
         """The tick at which this server last stopped leading."""
         self.clock_ms = TimestampMs(0)
+        self.unix_offset_ms = 0
         self.leader_clock_ms = TimestampMs(0)
         self.leader_clock_term = Term(0)
 

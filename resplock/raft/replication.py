@@ -236,6 +236,7 @@ def _send_heartbeats(replica: Replica) -> None:
                 commit_term=commit_term,
                 clock_ms=replica.clock_ms,
                 round=replica.reads.round,
+                unix_offset_ms=replica.unix_offset_ms,
             )
         )
 

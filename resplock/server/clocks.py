@@ -1,4 +1,4 @@
-"""The process's monotonic clock and wall clock."""
+"""The process's monotonic clock and wall clock, and the cluster's Unix time."""
 
 import time
 from time import clock_gettime_ns
@@ -23,3 +23,8 @@ def now_ns() -> int:
 def unix_ms() -> int:
     """Return the wall-clock time, in milliseconds since the epoch. It can jump, so TTLs never run on it."""
     return time.time_ns() // 1_000_000
+
+
+def cluster_unix_us(epoch_ms: int | None) -> int:
+    """Return the Unix time that PXAT uses, in microseconds, given `UnixClock.epoch_ms`."""
+    return time.time_ns() // 1000 if epoch_ms is None else epoch_ms * 1000 + now_ns() // 1000

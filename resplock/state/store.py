@@ -275,12 +275,13 @@ class Store:
         self.clock_ms = TimestampMs(timestamp_ms)
         self.now = EntryTime(timestamp_ms, timestamp_ms + self.unix_offset_ms)
 
-    def adjust_unix_time(self, offset_ms: int) -> None:
-        """Set the offset of Unix time from the replicated clock."""
+    def adjust_unix_time(self, offset_ms: int, outage_ms: int = 0) -> None:
+        """Set the offset of Unix time from the replicated clock; see `SetUnixOffset`."""
         if self.script_clock is not None:
             # TIME follows a backward jump immediately, but a forward jump could expire locks whose deadlines
             # are stored as scores. Without keys, there are no such locks.
-            time_offset_ms = min(self.time_offset_ms, offset_ms)
+            passed_ms = min(outage_ms, max(offset_ms - self.unix_offset_ms, 0))
+            time_offset_ms = min(self.time_offset_ms + passed_ms, offset_ms)
             has_keys = any(self.locks_by_db)
             self.script_clock = ScriptClock(time_offset_ms, self.clock_ms) if has_keys else None
         if self.journal is not None:

@@ -34,6 +34,7 @@ Faults:
     network           network namespaces, for partitions
     slow_cluster      a cluster whose disks can slow down or stall
     slow_dns          slow DNS lookups inside the test's process
+    wall_clock        shifts a server's wall clock
     steady_load       one command, repeated at a fixed rate
     proxy             a TCP proxy that records, drops, delays or intercepts a client's commands
     peer_proxy        a TCP proxy that stalls the links between nodes, and resets or delays their connections

@@ -53,7 +53,7 @@ def skewed(keys: Keys, source: Server, target: Server) -> Problems:
     """Return the sorted sets whose holders would expire early, because the target's TIME is ahead.
 
     Some libraries store deadlines as scores, and compare them with TIME in a script. In resplock, that clock
-    lags after an outage, even if all wall clocks are right.
+    lags after a clock jump, even if all wall clocks are right now.
     """
     names = [
         name

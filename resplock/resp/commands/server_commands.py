@@ -200,11 +200,9 @@ COMMANDS = (
     """),
     _command(flags=_FAST_LOADING_STALE)("""
         TIME
-        Returns the node's Unix time.
+        Returns the cluster's Unix time, which PXAT and EXPIREAT use. It follows the leader's wall clock.
 
-        In a script, TIME reads a clock that lags behind Unix time after a period without a leader or a
-        forward jump of the wall clock. To compare the time with a deadline that a script has stored, read it
-        with EVAL.
+        In a script, TIME lags after a forward jump of that clock.
         -> array: Two bulk strings: the Unix timestamp in seconds, and the microseconds of the current second.
         Tips: nondeterministic_output
     """),

@@ -20,7 +20,7 @@ from resplock.limits import SLOTS
 from resplock.server.clients.connection import Connection
 from resplock.server.clients.topology import SHARD_NAME
 from resplock.server.clients.traffic import Traffic
-from resplock.server.clocks import now_ms, unix_ms
+from resplock.server.clocks import cluster_unix_us, now_ms
 from resplock.server.disk import ballast
 from resplock.server.disk.space import disk_space
 from resplock.server.handlers.connection import REDIS_VERSION, redis_mode
@@ -96,7 +96,7 @@ def _server(context: ServerContext) -> Fields:
         "tcp_port": context.port,
         **_tls(context),
         **_users_file(context),
-        "server_time_usec": unix_ms() * 1000,
+        "server_time_usec": cluster_unix_us(context.engine.node.unix_clock.epoch_ms),
         "uptime_in_seconds": uptime_s,
         "uptime_in_days": uptime_s // 86400,
         # The engine ticks every 10 ms while it is busy.

@@ -1,14 +1,15 @@
 """Handlers of the server commands: COMMAND, HELP, INFO, TIME, ROLE, MODULE and SHUTDOWN."""
 
-import time
 from typing import Any
 
+from resplock import limits
 from resplock.errors import CommandError
 from resplock.resp import introspection
 from resplock.resp.binder import LocalCall
 from resplock.resp.values import VerbatimString
 from resplock.server.clients.connection import Connection
 from resplock.server.clients.dispatch import NO_REPLY
+from resplock.server.clocks import cluster_unix_us, unix_ms
 from resplock.server.handlers.context import Handler, ServerContext
 from resplock.server.handlers.info import info as info_text
 
@@ -22,9 +23,14 @@ def info(context: ServerContext, connection: Connection, call: LocalCall) -> Any
     return VerbatimString(info_text(context, connection, call.values["sections"]))
 
 
-def time_(_: ServerContext, __: Connection, ___: LocalCall) -> Any:
+def time_(context: ServerContext, _: Connection, __: LocalCall) -> Any:
     """Handle TIME. The scripts' clock can lag, so a PXAT deadline computed from it would pass early."""
-    seconds, us = divmod(time.time_ns() // 1000, 1_000_000)
+    node, wall_ms = context.engine.node, unix_ms()
+    unix_us = cluster_unix_us(node.unix_clock.epoch_ms)
+    # A leader logs a jump of its wall clock ahead of the next command, however long it has been idle.
+    if node.core.is_leader and abs(unix_us // 1000 - wall_ms) > limits.UNIX_OFFSET_DRIFT_MS:
+        unix_us = wall_ms * 1000
+    seconds, us = divmod(unix_us, 1_000_000)
     return [str(seconds), str(us)]
 
 

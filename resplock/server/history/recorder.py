@@ -14,7 +14,7 @@ from resplock.keys import glob
 from resplock.node import Node
 from resplock.operations import unpack_sender
 from resplock.resp.quoting import printable
-from resplock.server.clocks import now_ms, unix_ms
+from resplock.server.clocks import cluster_unix_us, now_ms
 from resplock.server.history import rows
 from resplock.server.history.filters import owner_patterns, row_filter, selects_key
 from resplock.server.history.rows import Answer, HoldRow, Progress, Query
@@ -100,7 +100,7 @@ class Recorder:
         """Remember a closed connection, whose holds may expire later."""
         if len(self._closed) >= _CLOSED_MAX:
             self._closed = dict(list(self._closed.items())[_CLOSED_MAX // 4 :])
-        self._closed[connection.address] = _opened_at(connection), unix_ms()
+        self._closed[connection.address] = self._opened_at(connection), self._unix_ms()
 
     def stop(self) -> None:
         """Write the remaining records, and close the file."""
@@ -144,7 +144,7 @@ class Recorder:
                 self._lost[gap.reason] += gap.count
             if gap.reason == "snapshot" and not gap.from_ms:
                 # A new node's first snapshot may be a backup, which is older than the cluster.
-                gap.to_ms = max(gap.to_ms, unix_ms())
+                gap.to_ms = max(gap.to_ms, self._unix_ms())
         self._note_connections(batch.holds)
         if self._node.disks.long_syncs:
             self._note_long_syncs(batch.holds)
@@ -184,7 +184,7 @@ class Recorder:
             opened_at, closed_at = self._closed.get(address, (0, 0))
             may_be_closed = opened_at - slack_ms <= used_at <= closed_at + slack_ms
             current = connections.get(address)
-            may_be_open = current is not None and _opened_at(current) - slack_ms <= used_at
+            may_be_open = current is not None and self._opened_at(current) - slack_ms <= used_at
             # If both an old and a current connection fit, the state stays unknown. A connection that was
             # closed only after the loss counts as open.
             if may_be_closed and (closed_at <= record.ended_at or record.end == "disconnected"):
@@ -195,7 +195,7 @@ class Recorder:
 
     def _note_long_syncs(self, holds: list[EndedHold]) -> None:
         """Give the reason `slow-disk` to expired holds whose renewal this node's disk may have delayed."""
-        disks, offset_ms = self._node.disks, now_ms() - unix_ms()
+        disks, offset_ms = self._node.disks, now_ms() - self._unix_ms()
         for record in holds:
             if record.end != "expired" or record.reason:
                 continue
@@ -242,7 +242,7 @@ class Recorder:
         self.flush()
         progress, (open_holds, gaps) = self._progress(), self._open_holds(query)
         if not progress.at:  # The node has no state yet, for example while it waits for RAFT.ADD.
-            gaps.append(Gap("start", EVERYTHING, 0, max(unix_ms(), query.from_ms)))
+            gaps.append(Gap("start", EVERYTHING, 0, max(self._unix_ms(), query.from_ms)))
         try:
             async with asyncio.timeout(limits.HISTORY_ANSWER_MS / 1000):
                 answer = await asyncio.wrap_future(self._worker.ask(query, progress))
@@ -291,6 +291,8 @@ class Recorder:
                 gaps.append(Gap("masked", EVERYTHING, hold.acquired_at, now_at))
         return found, gaps
 
+    def _opened_at(self, connection: ClientConnection) -> int:
+        return self._unix_ms() - (now_ms() - connection.created_ms)
 
-def _opened_at(connection: ClientConnection) -> int:
-    return unix_ms() - (now_ms() - connection.created_ms)
+    def _unix_ms(self) -> int:
+        return cluster_unix_us(self._node.unix_clock.epoch_ms) // 1000

@@ -9,7 +9,7 @@ import asyncio
 from typing import Final
 
 from resplock.node import Node
-from resplock.server.clocks import unix_ms
+from resplock.server.clocks import cluster_unix_us
 from resplock.state.views.oldest_lock import OldestLockScan
 
 _KEYS_PER_STEP: Final = 250
@@ -46,6 +46,7 @@ class LockAgeMonitor:
         return is_usable and node.is_caught_up and node.core.leader_id is not None
 
     def _step(self) -> None:
-        is_idle = not self._is_current() or self._scan.step(self._node.table, unix_ms())
+        unix_ms = cluster_unix_us(self._node.unix_clock.epoch_ms) // 1000
+        is_idle = not self._is_current() or self._scan.step(self._node.table, unix_ms)
         delay_s = _PASS_INTERVAL_S if is_idle else _STEP_INTERVAL_S
         self._timer = asyncio.get_running_loop().call_later(delay_s, self._step)

@@ -1,10 +1,10 @@
 """The clock that scripts read with TIME: Unix time, but without forward jumps.
 
 Pure and deterministic. Some lock libraries store deadlines as scores and compare them with TIME in a script.
-Neither a forward jump of the wall clock nor time without a leader may expire those locks. Once a script has
-called TIME, this clock therefore follows backward jumps of Unix time immediately, but slews forward by only 1
-ms per limits.CLOCK_SLEW_INTERVAL_MS, as NTP does. It reverts to Unix time once no key remains that could hold
-such a deadline.
+A forward jump of the wall clock must not expire those locks. Once a script has called TIME, this clock
+therefore follows backward jumps of Unix time immediately, but slews forward by only 1 ms per
+limits.CLOCK_SLEW_INTERVAL_MS, as NTP does. Time without a leader is not a jump; see `SetUnixOffset`. The
+clock reverts to Unix time once no key remains that could hold such a deadline.
 """
 
 from typing import NamedTuple

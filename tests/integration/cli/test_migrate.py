@@ -5,7 +5,6 @@ import re
 import signal
 import subprocess
 import tempfile
-import time
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack
 from pathlib import Path
@@ -23,6 +22,7 @@ from tests.framework.process import COMMAND, ServerProcess, spawn
 from tests.framework.proxy import Fault, Proxy
 from tests.framework.redis_process import RedisServer
 from tests.framework.waiting import eventually
+from tests.framework.wall_clock import WallClock
 
 HOUR_MS = 3_600_000
 NEWER = [
@@ -602,15 +602,15 @@ def test_rejects_locks_that_redis_cannot_represent(
 
 
 def test_rejects_deadlines_on_a_lagging_clock(
-    start_redis: StartRedis, own_server: ServerProcess, stack: ExitStack
+    start_redis: StartRedis, make_server: MakeServer, stack: ExitStack, tmp_path: Path
 ) -> None:
+    clock = WallClock(tmp_path)
+    clock.shift(-HOUR_MS)
+    own_server = make_server(settings=clock.settings).start()
+    own_server.call("SET", "plain", "me")
     own_server.call("EVAL", "redis.call('ZADD', 'job', redis.call('TIME')[1] + 60, 'me')", 0)
+    clock.shift(0)
     own_server.call("SET", "plain", "me", "PX", HOUR_MS)
-    script_time = ("EVAL", "return redis.call('TIME')", 0)
-    while time.time() - int(own_server.call(*script_time)[0]) < 2:  # each outage adds to the lag
-        own_server.kill9()
-        own_server.start()
-        own_server.call("INCR", "restarts")
     source, target = stack.enter_context(Client(own_server.port)), start_redis()
     assert_failed(migrate(source.url, target.url), "TIME is .* ahead.*job")
     assert_succeeded(migrate(source.url, target.url, "plain"))

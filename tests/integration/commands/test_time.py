@@ -1,6 +1,14 @@
-"""The TIME command, beside the clock of scripts."""
+"""The TIME command, beside PXAT and the clock of scripts."""
 
 import time
+
+import pytest
+
+from tests.framework.waiting import eventually
+from tests.framework.wall_clock import WallClock
+
+HOUR_MS = 3_600_000
+SCRIPT_TIME = ("EVAL", "return redis.call('TIME')", 0)
 
 
 def to_ms(reply):
@@ -8,19 +16,55 @@ def to_ms(reply):
     return seconds * 1000 + microseconds // 1000
 
 
-def test_deadline_from_time_command_holds_while_script_clock_lags(make_server):
-    server = make_server().start()
-    script_time = ("EVAL", "return redis.call('TIME')", 0)
-    server.call("SET", "kept", "me")  # without keys, the scripts' clock catches up immediately
-    server.call(*script_time)
-    while (
-        time.time() * 1000 - to_ms(server.call(*script_time)) < 1000
-    ):  # each outage adds to the lag
-        server.kill9()
-        server.start().call("INCR", "restarts")
+def ahead_ms(node, *command):
+    """Return how far a clock is ahead of this machine's."""
+    return to_ms(node.call_when_available(*command)) - time.time() * 1000
 
-    before_ms = time.time_ns() // 1_000_000
-    now_ms = to_ms(server.call("TIME"))
-    assert before_ms <= now_ms <= time.time_ns() // 1_000_000
-    assert server.call("SET", "job", "first", "NX", "PXAT", now_ms + 60_000) == "OK"
-    assert server.call("PEXPIRETIME", "job") >= before_ms + 59_900
+
+def about(ms):
+    return pytest.approx(ms, abs=10_000)
+
+
+@pytest.fixture
+def clock(tmp_path_factory):
+    return WallClock(tmp_path_factory.mktemp("clock"))
+
+
+@pytest.fixture
+def node(make_cluster, clock):
+    """A single node whose scripts have their own clock."""
+    cluster = make_cluster(1)
+    cluster["n1"].settings = clock.settings
+    node = cluster.start().leader()
+    node.call("SET", "kept", "me")  # without keys, the scripts' clock catches up immediately
+    node.call(*SCRIPT_TIME)
+    return node
+
+
+def test_deadline_from_time_command_holds_while_script_clock_lags(node, clock):
+    clock.shift(HOUR_MS)
+    assert ahead_ms(node, "TIME") == about(HOUR_MS)
+    assert ahead_ms(node, *SCRIPT_TIME) == about(0)
+    assert node.call("SET", "job", "first", "NX", "PXAT", to_ms(node.call("TIME")) + 60_000) == "OK"
+    assert node.call("PTTL", "job") == about(60_000)
+
+
+def test_time_command_and_scripts_agree_after_outage(node, clock):
+    node.kill9()
+    clock.shift(HOUR_MS)
+    node.start()
+    assert ahead_ms(node, "TIME") == about(HOUR_MS)
+    assert ahead_ms(node, *SCRIPT_TIME) == about(HOUR_MS)
+
+
+def test_deadline_from_time_command_holds_on_follower_whose_clock_is_behind(make_cluster, clock):
+    cluster = make_cluster(3)
+    follower = cluster["n2"]
+    follower.settings = clock.settings
+    cluster.start().move_leadership("n1")
+    clock.shift(-HOUR_MS)
+    follower.call_when_available("SET", "warm", "up")
+    eventually(lambda: ahead_ms(follower, "TIME") == about(0))
+    deadline_ms = to_ms(follower.call("TIME")) + 60_000
+    assert follower.call("SET", "job", "first", "NX", "PXAT", deadline_ms) == "OK"
+    assert follower.call("SET", "job", "second", "NX", "PXAT", deadline_ms) is None

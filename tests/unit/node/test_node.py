@@ -287,6 +287,7 @@ def test_wall_clock_jump_logs_new_offset_and_keeps_ttl(server: Server, jump_ms: 
 
 @pytest.mark.parametrize("jump_ms", [900, -900])
 def test_wall_clock_jump_under_one_second_is_ignored(server: Server, jump_ms: int) -> None:
+    server.pass_time(100)
     server.unix_ms += jump_ms
     server.pass_time(3_000)
     assert len(offsets(server)) == 1

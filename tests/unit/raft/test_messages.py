@@ -44,7 +44,7 @@ RELEASED = {
         "990503a26e31a26e320702064691960308090046c4027879"
     ),
     AppendReply(3, N1, N2, False, 0, 7, 5, 2): "990603a26e31a26e32c200070502",
-    Heartbeat(3, N1, N2, 6, 2, 70, 5): "980703a26e31a26e3206024605",
+    Heartbeat(3, N1, N2, 6, 2, 70, 5, 9): "990703a26e31a26e320602460509",
     HeartbeatReply(3, N1, N2, 9, 5, 400): "970803a26e31a26e320905cd0190",
     TimeoutNow(3, N1, N2): "940903a26e31a26e32",
 }
@@ -66,6 +66,7 @@ def test_omitted_trailing_fields_decode_to_defaults() -> None:
         ("960204a26e31a26e3203c3", PreVoteReply(4, N1, N2, 3, True)),
         ("970204a26e31a26e3203c2c3", PreVoteReply(4, N1, N2, 3, False, True)),
         ("960303a26e31a26e320702", VoteRequest(3, N1, N2, 7, 2)),
+        ("980703a26e31a26e3206024605", Heartbeat(3, N1, N2, 6, 2, 70, 5)),
         ("960803a26e31a26e320905", HeartbeatReply(3, N1, N2, 9, 5)),
     ):
         assert messages.decode(bytes.fromhex(shorter)) == message

@@ -31,6 +31,7 @@ from resplock.node.admin_requests import AdminRequest
 from resplock.node.apply_delay import ApplyDelay
 from resplock.node.batches import wait_group_of
 from resplock.node.blocking.connection_lease import ConnectionLease
+from resplock.node.clock import UnixClock
 from resplock.node.cluster.disk_latency import DiskLatencies
 from resplock.node.cluster.disk_stall import DiskStall
 from resplock.node.cluster.leader_priority import PriorityPolicy
@@ -309,6 +310,7 @@ class FakeEngine:
             has_no_leader=False,
             is_log_caught_up=False,
             clock_ms=0,
+            unix_clock=UnixClock(),
             keeps_events=False,
             take_events=list,
             on_acl_change=lambda rules_changed_at, apply_current_rules: None,

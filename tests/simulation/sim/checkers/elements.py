@@ -15,7 +15,15 @@ from collections import defaultdict
 from dataclasses import dataclass, field
 from itertools import pairwise
 
-from resplock.operations import Break, Broken, Eval, LockEvent, PublishedMessage, ScriptReply
+from resplock.operations import (
+    Break,
+    Broken,
+    Eval,
+    LockEvent,
+    PublishedMessage,
+    ScriptReply,
+    SetUnixOffset,
+)
 from resplock.state.components.records import Element
 from resplock.state.table import LockTable
 from resplock.types import LockName, key_of
@@ -93,6 +101,11 @@ class CollectionLockChecker:
             if isinstance(operation, Break) and isinstance(outcome, Broken):
                 if operation.name in self._locks:
                     self._locks[operation.name].holds.clear()
+            elif isinstance(operation, SetUnixOffset):
+                # Deadlines by TIME pass during an outage. `SafetyChecker` checks its length.
+                for name in SORTED_SETS:
+                    for hold in self._locks[name].holds.values():
+                        hold.since_ms -= operation.outage_ms
             elif isinstance(operation, Eval) and isinstance(outcome, ScriptReply):
                 if operation.script in NAMES:
                     self._check_call(operation, outcome)

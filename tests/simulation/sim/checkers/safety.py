@@ -9,6 +9,7 @@ For the state machine (I1 to I12 of spec/rules.md), each entry's results must ma
 """
 
 import dataclasses
+import math
 from bisect import bisect_right
 from collections.abc import Sequence
 from itertools import chain
@@ -26,6 +27,7 @@ from resplock.operations import (
     LockEvent,
     Operation,
     RecordOrigins,
+    SetUnixOffset,
     WaitEnded,
     decode_batch_with_senders,
 )
@@ -115,6 +117,8 @@ class SafetyChecker:
         self._appended: dict[tuple[int, int], int] = {}
         """When the leader appended each entry, by term and first index."""
         self._last_stamp = (0, 0)
+        self._last_offset = (0, 0, 0)
+        """The Unix offset, and the timestamp and append time of the entry that set it."""
         self._last_time: tuple[int, int, set[int]] | None = None
         """The clock, TIME offset and live fencing tokens after the last entry, if a script has called
         TIME."""
@@ -578,7 +582,7 @@ class SafetyChecker:
         self._world.trace.update(_encoder.encode((first, stamp_ms, entry.outcomes)))
         self._world.trace.update(_encoder.encode((entry.ended, entry.events)))
         self._check_timestamp(stamp_ms, appended)
-        self._check_time(table)
+        self._check_time(table, self._outage_in(entry, appended, table))
         self.coverage["lock transactions"] += sum(map(is_lock_transaction, entry.operations))
         self._record_history(without_transactions(entry), appended)
         self.check_no_leaks()
@@ -695,14 +699,33 @@ class SafetyChecker:
             )
         self._last_stamp = (stamp_ms, appended)
 
-    def _check_time(self, table: LockTable) -> None:
-        """I8: while a hold lasts, the TIME that scripts see runs at most 0.1% faster than the clock."""
+    def _outage_in(self, entry: Applied, appended: int, table: LockTable) -> float:
+        """Return how much time can have passed without a leader, if the entry changes the Unix offset."""
+        offset_ms, before_ms, before = self._last_offset
+        if table.unix_offset_ms == offset_ms:
+            return 0
+        self._last_offset = (table.unix_offset_ms, entry.stamp_ms, appended)
+        # A node that has not heard from a leader since its start can only trust its wall clock.
+        if any(
+            isinstance(each, SetUnixOffset) and each.outage_ms and not each.previous_ms
+            for each in entry.operations
+        ):
+            self.coverage["outages measured by the wall clock"] += table.script_clock is not None
+            return math.inf
+        self.coverage["outages measured by a running node"] += table.script_clock is not None
+        passed_ms = (appended - before) * self._simulation.rate_max / MS
+        return max(passed_ms - (entry.stamp_ms - before_ms), 0) + 3 if appended else math.inf
+
+    def _check_time(self, table: LockTable, outage_ms: float) -> None:
+        """I8: while a hold lasts, the TIME that scripts see runs at most 0.1% faster than the clock, apart
+        from outages.
+        """
         locks = [table.locks.get(name) for name in self._simulation.history.keys]
         versions = {hold.version for lock in locks if lock is not None for hold in lock.holds}
         last, self._last_time = self._last_time, None
         if last is not None and versions & last[2]:
             gained_ms = table.time_offset_ms - last[1]
-            if gained_ms > (table.clock_ms - last[0]) / 1000 + 1:
+            if gained_ms > (table.clock_ms - last[0]) / 1000 + 1 + outage_ms:
                 raise Violation(f"I8: TIME gains {gained_ms} ms while a lock is held")
         if table.script_clock is not None:
             self._last_time = (table.clock_ms, table.time_offset_ms, versions)

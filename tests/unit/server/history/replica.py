@@ -7,6 +7,7 @@ from typing import Any
 
 from resplock import levels, limits
 from resplock import operations as ops
+from resplock.node.clock import UnixClock
 from resplock.resp.commands import find
 from resplock.server.clocks import unix_ms
 from resplock.server.history.files import FILE_NAME
@@ -55,6 +56,7 @@ class Replica:
         self.recovery = SimpleNamespace(health=self.health)
         self.disks = SimpleNamespace(long_syncs=())
         self.clock_ms = 0
+        self.unix_clock = UnixClock()
         self.log: list[tuple[int, int, list[Any], ops.Senders]] = []
         self.table = LockTable()
         self.table.raise_level(levels.NEWEST)

@@ -68,6 +68,22 @@ def test_time_catches_up_gradually(run) -> None:
     assert run.ask(TIME) == START_MS + run.clock_ms + 200
 
 
+@pytest.mark.parametrize(("outage_ms", "passed_ms"), [(300, 300), (500, 500), (HOUR_MS, 500)])
+def test_time_follows_outage_but_keeps_lag_of_jump(run, outage_ms: int, passed_ms: int) -> None:
+    run.jump(HOUR_MS)
+    before_ms, offset_ms = run.ask(TIME), run.table.unix_offset_ms
+    run.apply(SetUnixOffset(offset_ms + 500, outage_ms, offset_ms))
+    assert run.ask(TIME) == before_ms + passed_ms
+
+
+def test_outage_counts_only_once(run) -> None:
+    """The second leader did not hear from the first one, and its wall clock is ahead."""
+    before_ms = run.ask(TIME)
+    run.apply(SetUnixOffset(START_MS + 500, 500, START_MS))
+    run.apply(SetUnixOffset(START_MS + HOUR_MS, 500, START_MS))
+    assert run.ask(TIME) == before_ms + 500
+
+
 def test_time_follows_backward_clock_jump(run) -> None:
     run.jump(-HOUR_MS)
     assert run.ask(TIME) == START_MS + run.clock_ms - HOUR_MS
