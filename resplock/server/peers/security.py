@@ -29,11 +29,13 @@ from resplock.config import TlsCluster
 from resplock.server.peers.cluster_secret import SecretContext, accepting_context, dialing_context
 from resplock.server.peers.handshake import (
     NO_SHARED_SECRET,
+    SERVES_UNNAMED_CLUSTER,
     ConnectionKind,
     HandshakeRejected,
     Hello,
     Rejection,
     RejectionCode,
+    naming_cluster,
     probe_rejection,
 )
 from resplock.server.peers.peer_warnings import PeerWarnings
@@ -157,6 +159,8 @@ class PeerTls:
         try:
             return await dial(destination, own_hello)
         except HandshakeRejected as error:
+            if error.rejection == SERVES_UNNAMED_CLUSTER:
+                raise HandshakeRejected(naming_cluster("unnamed")) from None
             if error.rejection.code == RejectionCode.PASSWORD:
                 raise HandshakeRejected(_PREVIOUS_RELEASE) from None
             if error.rejection == NO_SHARED_SECRET and tls_error:

@@ -6,9 +6,10 @@ import pytest
 
 from resplock.server.disk.small_files import CLUSTER
 from tests.framework import certificates
-from tests.framework.cluster import ClusterNode
+from tests.framework.cluster import SECRET, ClusterNode
 from tests.framework.fixtures import MakeCluster
 from tests.framework.process import COMMAND, run
+from tests.framework.releases import PREVIOUS, check_out
 from tests.integration.clusters.sites import SETTINGS, Site, destroy, list_of, spawn
 
 pytestmark = pytest.mark.timeout(240)
@@ -97,6 +98,33 @@ def test_earlier_volumes_keep_waiting_for_new_cluster_with_another_secret(
     restart(n2, n3)
     site.wait_for(n3, "conflict", "was found earlier")
     site.assert_stays(n3, "conflict")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("previous_ids", [["n1"], ["n2", "n3"]], ids=["successor", "volumes"])
+def test_earlier_volumes_wait_for_new_cluster_of_another_release(
+    make_cluster: MakeCluster, tmp_path: Path, previous_ids: list[str]
+) -> None:
+    released = {"PYTHONPATH": str(check_out(PREVIOUS, tmp_path, "resplock"))}
+    site = Site(make_cluster(3, secret=""), listed=3, password="sesame")
+    n1, n2, n3 = site.nodes
+    for node in site.nodes:
+        node.settings |= released
+    spawn(n1, n2, n3)
+    site.wait_for_voters(3)
+    for node in site.nodes:
+        node.discard()
+        if node.id not in previous_ids:
+            del node.settings["PYTHONPATH"]
+            node.secret = SECRET
+    n1.wipe()
+    del n1.settings["RESPLOCK_CLUSTER_FILE"]
+    n1.settings["RESPLOCK_CLUSTER"] = list_of([n1])
+    assert site.call(n1.start(), "SET", "held", "me", "NX") == "OK"
+
+    spawn(n2, n3)
+    for node in (n2, n3):
+        site.wait_for(node, "conflict", "another cluster")
 
 
 @pytest.mark.slow
