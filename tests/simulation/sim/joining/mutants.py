@@ -136,7 +136,16 @@ def state_stays_compact_after_microseconds(patch: Patch) -> None:
 )
 def revived_cluster_keeps_compact_unit(patch: Patch) -> None:
     """Compact tokens continue below the microseconds of the ignored cluster."""
-    edit_source(patch, AutoJoin.start, "allows_compact_tokens = False", "is_reviving = True")
+    edit_source(patch, AutoJoin.start, "unit == ignored_unit ==", "unit ==")
+
+
+@detected_by(
+    "unit/server/membership/test_auto_join.py",
+    "TestRivals::test_setting_changes_only_compact_tokens_to_microseconds",
+)
+def compact_cluster_ignores_clock_setting(patch: Patch) -> None:
+    """The tokens of an older backup stay below the microseconds that a resource has seen."""
+    edit_source(patch, AutoJoin.start, "if moves_to_clock", "if False")
 
 
 @mutant("J3")
@@ -301,7 +310,7 @@ def revived_cluster_serves_beside_ignored_one(patch: Patch) -> None:
 )
 def revived_cluster_keeps_its_tokens(patch: Patch) -> None:
     """As in 0.7.0, tokens continue below those of the ignored cluster."""
-    edit_source(patch, AutoJoin.start, "= clock_token(unix_ms)\n", "= 1\n")
+    edit_source(patch, AutoJoin.start, "if ignored_id or (", "if (")
 
 
 @detected_by(
@@ -319,4 +328,4 @@ def revived_hold_keeps_its_token(patch: Patch) -> None:
 )
 def sole_voter_continues_from_old_copy(patch: Patch) -> None:
     """As in 0.11.0, a single node repeats the tokens that it granted after its volume was copied."""
-    edit_source(patch, AutoJoin.start, "if is_unchecked", "if False")
+    edit_source(patch, AutoJoin.start, " and self._node.core.is_sole_voter", " and False")

@@ -246,9 +246,24 @@ class TestRivals:
         assert server.node.table.has_compact_tokens == is_compact
         assert token - (COMPACT_TOKEN if is_compact else UNIX_MS * 1000) in range(10**6)
 
-    def test_restarted_sole_voter_ignores_its_setting(self) -> None:
-        token = self.token_after_restart(Server().lead(), "c-compact", setting="clock")
-        assert token - COMPACT_TOKEN in range(10**6)
+    @pytest.mark.parametrize("is_restart", [True, False], ids=["sole voter", "any other node"])
+    @pytest.mark.parametrize(
+        ("own_id", "setting", "start"),
+        [
+            ("c-compact", "clock", UNIX_MS * 1000),
+            ("c-compact", "one", COMPACT_TOKEN),
+            ("c-clock", "compact", UNIX_MS * 1000),
+            ("c", "clock", 0),
+        ],
+    )
+    def test_setting_changes_only_compact_tokens_to_microseconds(
+        self, own_id: str, setting: InitialToken, start: int, is_restart: bool
+    ) -> None:
+        server = Server().lead()
+        if own_id != "c":
+            self.token_after_restart(server, own_id)
+        token = self.token_after_restart(server, own_id, setting=setting, is_restart=is_restart)
+        assert token - start in range(10**6)
 
     @pytest.mark.parametrize("ignored_id", ["", "other-compact"])
     def test_compact_cluster_stays_in_microseconds_after_revival(self, ignored_id: str) -> None:
@@ -260,12 +275,17 @@ class TestRivals:
         assert not server.node.table.has_compact_tokens
 
     def token_after_restart(
-        self, server: Server, own_id: str, ignored_id: str = "", setting: InitialToken = "compact"
+        self,
+        server: Server,
+        own_id: str,
+        ignored_id: str = "",
+        setting: InitialToken = "compact",
+        is_restart: bool = True,
     ) -> int:
         rivals = RivalCheck(server.node, lambda _: None, ignored_id)
         AutoJoin(
             server.node, N1, LISTED, lambda _: None, rivals, is_enabled=False, initial_token=setting
-        ).start(own_id, server.unix_ms, was_verified=True, is_restart=True)
+        ).start(own_id, server.unix_ms, was_verified=True, is_restart=is_restart)
         server.pass_time(200)
         [granted] = server.do(acquire(f"lock/{server.unix_ms}"))
         return granted.version
