@@ -107,8 +107,10 @@ BEFORE = {
         until lock GET y | grep 'waiter_count 1'; do sleep 0.02; done""",
     "--node-id n1 --data-dir /var/lib/resplock ": """
         for n in 1 2 3; do ip address add 10.0.0.$n dev lo; done
+        openssl rand -hex 32 > cluster-secret
         for id in n2 n3; do
             resplock serve --node-id $id --data-dir $id --auto-join 2>>errors \\
+                --cluster-secret-file cluster-secret \\
                 --requirepass a-long-password --cluster n1=10.0.0.1:7379,n2=10.0.0.2:7379,n3=10.0.0.3:7379 &
         done""",
     "resplock status --host 10.0.0.1": """
