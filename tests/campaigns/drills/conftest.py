@@ -12,6 +12,9 @@ from resplock import compiled
 from tests.campaigns.drills import machines
 from tests.campaigns.drills.production import ProductionSite
 from tests.campaigns.drills.site import Site
+from tests.framework.fixtures import make_cluster, ports
+
+__all__ = ["make_cluster", "ports"]
 
 TIMEOUT_S = 300
 SKIP_REASON = machines.skip_reason()
