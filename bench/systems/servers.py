@@ -102,6 +102,8 @@ class Server(Process):
         self.port = 0
         self.directory = Path()
         self.start_deadline_s = START_DEADLINE_S
+        self.variables: dict[str, str] = {}
+        """Additional environment variables."""
 
     def command(self) -> list[str]:
         """Return the command line that serves `self.port` from `self.directory`."""
@@ -155,6 +157,7 @@ class Server(Process):
             for name, value in os.environ.items()
             if not name.startswith(("RESPLOCK_", "ETCD_"))
         }
+        environment.update(self.variables)
         self.launch([*self.wrapper, *self.command()], self.working_directory, environment)
 
     def wait_until_ready(self) -> None:

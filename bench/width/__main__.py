@@ -3,16 +3,18 @@
 import argparse
 import datetime
 import fnmatch
+import secrets
 import sys
 import time
 from contextlib import ExitStack
+from functools import partial
 from pathlib import Path
 
 import msgspec
 
 from bench import figures, publish, width
 from bench.figures import NODES
-from bench.systems.cluster import resplock_of
+from bench.systems.cluster import Cluster, Node
 from bench.systems.etcd import EtcdCluster
 from bench.systems.redisraft import RedisRaftCluster
 from bench.systems.servers import CHECKOUT, ROOT, BenchError, Build, Redis, benchmark, data_parent
@@ -37,10 +39,18 @@ DATA = ROOT / "docs" / "figures-width.json"
 PAGE = ROOT / "bench" / "RESULTS.md"
 
 
+def cluster_with_secret(parent: Path, build: Build) -> Cluster:
+    """Return a cluster that accepts the restricted user. Builds before 0.13.0 ignore the variable."""
+    cluster, secret = Cluster(parent, NODES, kind=partial(Node, build=build)), secrets.token_hex()
+    for node in cluster.nodes:
+        node.variables = {"RESPLOCK_CLUSTER_SECRET": secret}
+    return cluster
+
+
 def find_systems(options: argparse.Namespace) -> dict[str, System]:
     """Return the systems by label, not yet started. The results are sorted by the ratio to the second."""
     parent = data_parent()
-    systems: dict[str, System] = {OURS: resplock_of(parent, NODES)}
+    systems: dict[str, System] = {OURS: cluster_with_secret(parent, CHECKOUT)}
     if options.redisraft_module and not options.resplock_only:
         server = figures.required(options.redisraft_server, "--redisraft-server")
         module = options.redisraft_module.absolute()
@@ -53,7 +63,7 @@ def find_systems(options: argparse.Namespace) -> dict[str, System]:
                 f"only one of {directory} and this checkout is compiled; run `make compile`"
             )
         label = directory.name if directory.name not in (*systems, REDIS) else str(directory)
-        systems[label] = resplock_of(parent, NODES, Build(directory))
+        systems[label] = cluster_with_secret(parent, Build(directory))
     if not options.resplock_only:
         systems[REDIS] = Redis(parent)
     return systems

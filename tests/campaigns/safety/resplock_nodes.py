@@ -11,7 +11,7 @@ from tests.campaigns.safety import clocks, mutants, workloads
 from tests.campaigns.safety.disks import Disk
 from tests.campaigns.safety.faults import CONNECTION_FAULTS
 from tests.campaigns.safety.rounds import NODE_IDS, RECOVERY_DEADLINE_S
-from tests.framework.cluster import Cluster, ClusterNode
+from tests.framework.cluster import SECRET, Cluster, ClusterNode
 from tests.framework.histories.cluster_load import ClusterLoad, holds_at
 from tests.framework.histories.history import State, Violation
 from tests.framework.mutation import with_patches
@@ -41,14 +41,16 @@ class ResplockNodes:
             id: clocks.WallClock(directory / id) for id in NODE_IDS if "clock" in actions
         }
         hosts = network.hosts if network else None
-        self._cluster = Cluster(directory, len(NODE_IDS), *options, hosts=hosts)
+        has_proxy = bool(set(actions) & set(CONNECTION_FAULTS))
+        secret = "" if has_proxy else SECRET  # the proxy reads the handshakes
+        self._cluster = Cluster(directory, len(NODE_IDS), *options, hosts=hosts, secret=secret)
         self.nodes = list(self._cluster)
         self._proxy = PeerProxy(network)
         for node in self.nodes:
             node.through = (
                 *(network.through[node.id] if network else _WITHOUT_FORK_SERVER),
                 *(self._clocks[node.id].through if self._clocks else ()),
-                *(self._proxy.add(node) if set(actions) & set(CONNECTION_FAULTS) else ()),
+                *(self._proxy.add(node) if has_proxy else ()),
                 *(with_patches(mutants.MUTANTS[mutant].patch) if mutant else ()),
             )
         self._disks = {node.id: Disk(node.data_dir) for node in self.nodes if "power" in actions}

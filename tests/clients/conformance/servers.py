@@ -102,7 +102,6 @@ def start(setup: Setup) -> Iterator[Servers]:
                 authority = certificates.CertificateAuthority(directory / "ca")
                 files, ca_file = authority.issue("node", setup.certificate_host), authority.file
                 node.options += tuple(f"--{k.replace('_', '-')}={v}" for k, v in files.items())
-        # A password that is set later makes the nodes reconnect, which can change the leader.
         for node in cluster if setup.password else ():
             node.password = setup.password
             if setup.has_users_file:

@@ -2,6 +2,9 @@
 
 The drills run under load. `Trial` checks that the clients' history is linearizable, so that no acknowledged
 grant is lost, and that fencing tokens keep increasing. With `-s`, each drill prints its number of grants.
+
+Mixed clusters have no cluster secret, which 0.12.0 lacks. tests/campaigns/drills/test_peer_security.py has
+the upgrades that add one.
 """
 
 import random
@@ -19,7 +22,7 @@ import pytest
 
 from bench.systems.slow_syncs import SlowDisk
 from resplock import __version__, levels, limits
-from tests.framework import pages
+from tests.framework import certificates, pages
 from tests.framework.cluster import Cluster, ClusterNode
 from tests.framework.fixtures import MakeCluster
 from tests.framework.histories.cluster_load import CHECKERS, ClusterLoad, Trial
@@ -199,7 +202,7 @@ def checked_values(cluster: Cluster, size_bytes: int) -> Iterator[ValueWriter]:
 def test_rolling_upgrade_can_be_rolled_back_until_level_rises(
     make_cluster: MakeCluster, release: Release
 ) -> None:
-    cluster = start_all(make_cluster(3), release, PREVIOUS)
+    cluster = start_all(make_cluster(3, secret=""), release, PREVIOUS)
     wait_for_level(cluster, LEVELS[PREVIOUS])
     n1, n2, n3 = cluster
     with rolling_restart(cluster, release) as rolling:
@@ -264,13 +267,14 @@ def test_upgrade_delay_survives_restart_but_not_rollback(
 
 
 @pytest.mark.slow
-def test_rolling_upgrade_with_password_slow_disks_and_large_values(
+def test_rolling_upgrade_with_certificates_slow_disks_and_large_values(
     make_cluster: MakeCluster, release: Release, tmp_path: Path
 ) -> None:
     """Both releases authenticate each other, and replicate large values while syncs are pending."""
     disks = {id: SlowDisk(tmp_path / f"{id}.delay") for id in ("n1", "n2", "n3")}
     through = {id: disk.prefix for id, disk in disks.items()}
-    cluster = make_cluster(3, "--requirepass=secret", through=through)
+    flags = ("--requirepass=secret", "--tls-cluster=yes", *certificates.shared().flags)
+    cluster = make_cluster(3, *flags, through=through, secret="")
     for node in cluster:
         node.password = "secret"
     wait_for_level(start_all(cluster, release, PREVIOUS), LEVELS[PREVIOUS])
@@ -308,7 +312,7 @@ def test_rolling_upgrade_from_level_20_raises_level_to_floor(
     make_cluster: MakeCluster, release: Release
 ) -> None:
     """The previous upgrade is unfinished: all nodes run 0.12.0, but still at the level of 0.11.0."""
-    cluster = start_all(make_cluster(3), release, "0.11.0")
+    cluster = start_all(make_cluster(3, secret=""), release, "0.11.0")
     wait_for_level(cluster, LEVELS["0.11.0"])
     start_all(cluster, release, PREVIOUS).move_leadership("n3")
     n1, n2, n3 = cluster
@@ -397,7 +401,7 @@ def test_full_stop_from_0_4_0_with_different_log_tails(
 def test_node_below_floor_is_rejected_with_instructions(
     make_cluster: MakeCluster, release: Release, old: str
 ) -> None:
-    cluster = start_all(make_cluster(3), release, old)
+    cluster = start_all(make_cluster(3, secret=""), release, old)
     n1, n2, n3 = cluster
     token = by_field(n2.call_when_available("LOCK.ACQUIRE", "kept", "me", "TTL", 0))["version"]
     n1.terminate()
@@ -413,7 +417,7 @@ def test_node_below_floor_is_rejected_with_instructions(
 def test_new_mixed_cluster_starts_at_level_of_older_release(
     make_cluster: MakeCluster, release: Release
 ) -> None:
-    cluster = make_cluster(2)
+    cluster = make_cluster(2, secret="")
     cluster["n1"].settings = release(PREVIOUS)
     cluster["n1"].options += (NO_CAMPAIGNS,)
     assert cluster.start().leader().id == "n2"
@@ -423,7 +427,7 @@ def test_new_mixed_cluster_starts_at_level_of_older_release(
 
 def test_add_rejects_node_below_feature_level(make_cluster: MakeCluster, release: Release) -> None:
     """The cluster is an upgraded one. The ID of a new one has its level, so the old node would exit."""
-    cluster = start_all(make_cluster(2), release, PREVIOUS)
+    cluster = start_all(make_cluster(2, secret=""), release, PREVIOUS)
     wait_for_level(cluster, LEVELS[PREVIOUS])
     leader = start_all(cluster, release, __version__).leader()
     eventually(lambda: leader.call("RAFT.UPGRADE") == "OK", "the upgrade")
@@ -439,7 +443,7 @@ def test_add_rejects_node_below_feature_level(make_cluster: MakeCluster, release
 def test_idle_holders_keep_locks_under_leader_of_either_release(
     make_cluster: MakeCluster, release: Release
 ) -> None:
-    cluster = make_cluster(3)
+    cluster = make_cluster(3, secret="")
     cluster["n1"].settings = release(PREVIOUS)
     cluster.start()
     with ExitStack() as stack:
