@@ -198,6 +198,12 @@ def resolve_settings(
         raise ConfigError("--auto-remove needs --auto-join")
     if settings.auto_join and not settings.cluster:
         raise ConfigError("--auto-join needs a list of nodes: specify --cluster or --cluster-file")
+    if (
+        settings.ignore_cluster == "unnamed"
+    ):  # the other cluster would not recognize itself, and serve
+        raise ConfigError(
+            "--ignore-cluster needs the cluster_id from the other cluster's RAFT.STATUS"
+        )
     if settings.ignore_cluster and not settings.auto_join:
         raise ConfigError(
             "--ignore-cluster overrides a check of --auto-join: specify both, or neither"

@@ -30,6 +30,7 @@ from resplock.server.peers.cluster_secret import SecretContext, accepting_contex
 from resplock.server.peers.handshake import (
     NO_SHARED_SECRET,
     SERVES_UNNAMED_CLUSTER,
+    UNNAMED,
     ConnectionKind,
     HandshakeRejected,
     Hello,
@@ -160,7 +161,7 @@ class PeerTls:
             return await dial(destination, own_hello)
         except HandshakeRejected as error:
             if error.rejection == SERVES_UNNAMED_CLUSTER:
-                raise HandshakeRejected(naming_cluster("unnamed")) from None
+                raise HandshakeRejected(naming_cluster(UNNAMED)) from None
             if error.rejection.code == RejectionCode.PASSWORD:
                 raise HandshakeRejected(_PREVIOUS_RELEASE) from None
             if error.rejection == NO_SHARED_SECRET and tls_error:

@@ -290,6 +290,13 @@ class TestRivals:
         [granted] = server.do(acquire(f"lock/{server.unix_ms}"))
         return granted.version
 
+    def test_only_real_id_gives_up_rival_that_did_not_name_itself(self) -> None:
+        stored = Rivalry(handshake.UNNAMED)
+        assert self.waits(self.restart(stored=stored), reply(N2), reply(N3))
+        assert not self.waits(self.restart("other", stored), reply(N2), reply(N3))
+        with pytest.raises(ConfigError, match="cluster_id"):
+            resolve_settings(Settings(ignore_cluster=handshake.UNNAMED), frozenset())
+
     def test_ignore_cluster_needs_auto_join(self) -> None:
         with pytest.raises(ConfigError, match="--auto-join"):
             resolve_settings(Settings(ignore_cluster="c"), frozenset())
