@@ -31,7 +31,6 @@ class PeerStatus(msgspec.Struct, frozen=True):
     """The number of unanswered heartbeats since `last_active`, excluding the latest, which may be in
     flight."""
     inflight_messages: int
-    inflight_bytes: int
 
 
 class RaftStatus(msgspec.Struct, frozen=True):
@@ -88,5 +87,4 @@ def _peer_status(replica: Replica, peer: Progress) -> PeerStatus:
         replication_lag=replica.log.last_index - peer.match_index,
         consecutive_failures=max(0, peer.unacked_heartbeats - 1),
         inflight_messages=len(peer.window),
-        inflight_bytes=peer.window.bytes,
     )

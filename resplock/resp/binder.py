@@ -25,8 +25,8 @@ essentially:
 Options that belong to a nested struct (`NestedOptions`) cost nothing if none of them is given: a single
 branch skips their values and the conflict checks.
 
-The generated source never contains client input. It is available as `Command.binder_source`, and appears in
-tracebacks. Errors are built by closures, off the hot path.
+The generated source never contains client input. It appears in tracebacks. Errors are built by closures, off
+the hot path.
 """
 
 import linecache
@@ -90,8 +90,8 @@ def field_default(struct_type: type[Any], argument: Argument) -> object:
     raise AssertionError(f"{struct_type.__name__}.{argument.field_name} has no default")
 
 
-def compile_binder(command: Command) -> tuple[Binder, str]:
-    """Generate and compile a command's binder. Return the function and its source code."""
+def compile_binder(command: Command) -> Binder:
+    """Generate and compile a command's binder."""
     writer = _BinderGenerator(command)
     writer.emit_function()
     source = "\n".join(writer.lines) + "\n"
@@ -99,7 +99,8 @@ def compile_binder(command: Command) -> tuple[Binder, str]:
     exec(compile(source, filename, "exec"), writer.namespace)
     # Register the source, so that tracebacks can show its lines.
     linecache.cache[filename] = (len(source), None, source.splitlines(True), filename)
-    return writer.namespace["bind"], source
+    bind: Binder = writer.namespace["bind"]
+    return bind
 
 
 class _BinderGenerator:

@@ -198,10 +198,6 @@ class TlsLayer(asyncio.Protocol):
         if self._transport is not None:
             self._transport.write_eof()
 
-    def can_write_eof(self) -> bool:
-        """Return True, as a socket's transport does."""
-        return True
-
     def close(self) -> None:
         """Close the connection once everything is sent."""
         self._send_close_notify()

@@ -67,14 +67,6 @@ class MultiMap[Key, Member: Sortable]:
             return 0
         return len(members) if isinstance(members, dict) else 1
 
-    def sole_member(self, key: Key) -> Member | None:
-        """Return the member of an existing key, or None if the key has or has had several members.
-
-        Callers rely on the result staying None until the key has lost all of its members.
-        """
-        members = self._members[key]
-        return None if isinstance(members, dict) else members
-
     def sorted_members(self, key: Key) -> list[Member]:
         """Return the members of a key, sorted."""
         members = self._members.get(key)
