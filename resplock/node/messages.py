@@ -120,7 +120,7 @@ class AclOutdated(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=8)
 
 
 class LeaderPriority(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=21):
-    """Announces the sender's `--leader-priority`. Only for nodes that support level RELEASE_0_5."""
+    """Announces the sender's `--leader-priority`."""
 
     priority: Annotated[int, Meta(ge=0, le=LEADER_PRIORITY_MAX)]
     is_eligible: bool
@@ -128,10 +128,7 @@ class LeaderPriority(msgspec.Struct, frozen=True, gc=False, array_like=True, tag
 
 
 class PinLeadership(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=22):
-    """Tells the receiver that an operator chose it as the leader of `term`, regardless of priorities.
-
-    Only for nodes that support level RELEASE_0_5.
-    """
+    """Tells the receiver that an operator chose it as the leader of `term`, regardless of priorities."""
 
     term: Natural
 
@@ -139,7 +136,7 @@ class PinLeadership(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=
 class SurveyRequest(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=23):
     """Asks a follower to probe its peers, and to send a `PeerReached` for each reply.
 
-    Only for nodes that support level RELEASE_0_6. See `resplock.node.cluster.reachability`.
+    See `resplock.node.cluster.reachability`.
     """
 
     serial: Natural
@@ -169,10 +166,7 @@ class FanoutReply(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=7)
 
 
 class DigestRequest(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=9):
-    """Requests a digest of the receiver's state as of the first entry stamped `barrier_ms` or later.
-
-    Only nodes that announce their release (`Upgrade.releases`) support this message and `DigestReply`.
-    """
+    """Requests a digest of the receiver's state as of the first entry stamped `barrier_ms` or later."""
 
     term: Natural
     serial: Natural
@@ -210,8 +204,7 @@ class CheckVerdict(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=1
     """The leader's verdict on whether a member's state has diverged from the majority.
 
     If `barrier_ms` is not 0, the member stops applying after the first entry stamped `barrier_ms` or later,
-    and waits for the leader's snapshot. Only nodes that announce their release support this message and
-    `ResyncRequest`.
+    and waits for the leader's snapshot.
     """
 
     term: Natural
@@ -264,7 +257,7 @@ class ResyncCancel(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=1
 
 
 class MemoryLimit(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=20):
-    """Announces the sender's `maxmemory`; 0 for none. Only for nodes that support level RELEASE_0_5."""
+    """Announces the sender's `maxmemory`; 0 for none."""
 
     limit_bytes: Annotated[int, Meta(ge=0, le=MEMORY_LIMIT_BYTES_MAX)] = 0
     is_default: bool = False
@@ -272,7 +265,7 @@ class MemoryLimit(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=20
 
 
 class SyncLatency(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=25):
-    """Announces how long the sender's recent syncs took. Only for nodes that support level RELEASE_0_8."""
+    """Announces how long the sender's recent syncs took."""
 
     typical_ms: Natural
     """Their mean, without the longest one."""
