@@ -27,8 +27,7 @@ def change_lists(node: ServerProcess, change: Callable[[list[bytes]], None]) -> 
     assert isinstance(node.call("RAFT.SNAPSHOT"), dict)
     node.terminate()
     directory = node.data_dir / "snapshots"
-    meta = snapshot_files.latest(directory)
-    assert meta is not None
+    meta = snapshot_files.verify(snapshot_files.list_snapshots(directory)[-1].path)
     chunks = list(snapshot_files.read(directory, meta))
     writer = SnapshotWriter(directory, meta)
     for number, encoded in enumerate(chunks):

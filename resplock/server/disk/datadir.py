@@ -60,15 +60,13 @@ IGNORED_NAMES = frozenset({"lost+found"})
 class DataDirectory:
     """A data directory that this process has locked. Create it with `DataDirectory.open`."""
 
-    def __init__(self, path: Path, lock_fd: int, identity: Identity, created: bool) -> None:
+    def __init__(self, path: Path, lock_fd: int, identity: Identity) -> None:
         self.path = path
         self.node_id = NodeId(identity.node)
         self.uuid = identity.uuid
         """The server's UUID: 32 hex digits, generated when the directory was created."""
         self.level = identity.newest_level
         """The highest feature level that data in the directory may require."""
-        self.created = created
-        """Whether `open` created the directory."""
         self._lock_fd = lock_fd
 
     @classmethod
@@ -94,12 +92,11 @@ class DataDirectory:
             )
         lock_fd = _acquire_lock(path)
         try:
-            created = not _has(path, IDENTITY.name)
-            if created:
+            if not _has(path, IDENTITY.name):
                 _initialize(path, node_id)
             identity = _read_identity(path)
             _check_owner(path, identity, node_id)
-            directory = cls(path, lock_fd, identity, created)
+            directory = cls(path, lock_fd, identity)
             if DISCARD.read(path) is not None:
                 directory._discard_data()
             verify(path)

@@ -24,7 +24,6 @@ from pathlib import Path
 from typing import BinaryIO
 
 import msgspec
-import structlog
 from msgspec.structs import replace
 
 from resplock.errors import CorruptSnapshot, StorageError, UnsupportedFormat
@@ -58,7 +57,6 @@ _HEADER = struct.Struct(">4sBI")
 _TRAILER = struct.Struct(">IQQI")
 _U32 = struct.Struct(">I")
 
-_log = structlog.get_logger(__name__)
 _serials = itertools.count()
 """Makes the names of temporary files unique, even for two writers of the same snapshot."""
 
@@ -216,24 +214,6 @@ def verify(path: Path) -> SnapshotMeta:
         for _ in _chunks(file, path):
             pass
     return meta
-
-
-def latest(directory: Path) -> SnapshotMeta | None:
-    """Return the newest intact snapshot, or None if there are no files.
-
-    Raises CorruptSnapshot if all files are corrupt. The snapshot that a node can start from also depends on
-    its log; see `Log.snapshot`.
-    """
-    first_error: CorruptSnapshot | None = None
-    for file in reversed(list_snapshots(directory)):
-        try:
-            return verify(file.path)
-        except CorruptSnapshot as error:
-            _log.warning("corrupt snapshot", path=str(file.path), reason=str(error))
-            first_error = first_error or error
-    if first_error is not None:
-        raise first_error
-    return None
 
 
 def remove_old(directory: Path) -> None:

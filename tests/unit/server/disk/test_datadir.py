@@ -38,7 +38,6 @@ def open_error(path: Path, node: str = NODE) -> str:
 def test_directory_is_created_with_missing_parents(tmp_path: Path) -> None:
     path = tmp_path / "a" / "b" / "data"
     directory = DataDirectory.open(path, NODE)
-    assert directory.created
     assert directory.path == path
     assert directory.node_id == NODE
     assert path.stat().st_mode & 0o777 == 0o700
@@ -51,7 +50,6 @@ def test_reopened_directory_keeps_uuid(tmp_path: Path) -> None:
     first = DataDirectory.open(tmp_path / "data", NODE)
     first.close()
     again = DataDirectory.open(tmp_path / "data", NODE)
-    assert not again.created
     assert again.uuid == first.uuid
     again.close()
 
@@ -69,7 +67,7 @@ def test_empty_directory_or_new_file_system_is_accepted(tmp_path: Path) -> None:
     (tmp_path / "mounted" / "lost+found").mkdir()
     for name in ("empty", "mounted"):
         directory = DataDirectory.open(tmp_path / name, NODE)
-        assert directory.created
+        assert (directory.path / "identity").exists()
         directory.close()
 
 
@@ -242,9 +240,10 @@ def test_creation_survives_any_crash(tmp_path: Path, monkeypatch: pytest.MonkeyP
     assert len(crashes.killed) >= 8
     for kind, found in (("killed", crashes.killed), ("cut", crashes.cut)):
         for number, (label, path) in enumerate(found):
-            finished = (path / "identity").exists()
+            identity = path / "identity"
+            stored = identity.read_bytes() if identity.exists() else None
             directory = DataDirectory.open(path, NODE)
-            assert directory.created == (not finished), (kind, number, label)
+            assert stored in (None, identity.read_bytes()), (kind, number, label)
             log = Log.open(path)
             assert (log.last_index, log.hard_state) == (0, HardState()), (kind, number, label)
             log.save(HardState(1, "n1"), singles(1, 2))

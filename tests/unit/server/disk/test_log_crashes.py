@@ -440,7 +440,9 @@ def test_snapshot_is_whole_or_absent_after_a_crash(
     for kind, found in (("kill", crashes.killed), ("power cut", crashes.cut)):
         seen = set()
         for label, copy in found:
-            latest = snapshot_files.latest(copy / "snapshots")
+            latest = snapshot_files.verify(
+                snapshot_files.list_snapshots(copy / "snapshots")[-1].path
+            )
             assert latest in (meta_at(5), meta_at(8)), (kind, label)
             seen.add(latest.index)
         assert seen == {5, 8}, kind

@@ -134,9 +134,10 @@ def test_checksum_reveals_any_changed_byte(directory, name):
 
 
 def test_unfinished_replacements_do_not_block_start(tmp_path):
-    DataDirectory.open(tmp_path, "n1").close()
+    first = DataDirectory.open(tmp_path, "n1")
+    first.close()
     for file in FILES:
         (tmp_path / f"{file.name}.new").write_bytes(b"\xff")
     reopened = DataDirectory.open(tmp_path, "n1")
     reopened.close()
-    assert not reopened.created
+    assert reopened.uuid == first.uuid

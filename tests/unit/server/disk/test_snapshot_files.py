@@ -31,13 +31,12 @@ def test_snapshot_round_trips(directory: Path) -> None:
     assert path.stat().st_size == written
     assert path.stat().st_mode & 0o777 == 0o600
     assert snapshot_files.verify(path) == meta_at(5)
-    assert snapshot_files.latest(directory) == meta_at(5)
     assert list(snapshot_files.read(directory, meta_at(5))) == CHUNKS
 
 
 def test_snapshot_without_chunks_round_trips(directory: Path) -> None:
     SnapshotWriter(directory, meta_at(5)).commit()
-    assert snapshot_files.latest(directory) == meta_at(5)
+    assert snapshot_files.verify(snapshot_files.list_snapshots(directory)[-1].path) == meta_at(5)
     assert list(snapshot_files.read(directory, meta_at(5))) == []
 
 
@@ -50,7 +49,6 @@ def test_snapshot_is_accepted_from_sender_that_ignores_upgrade_delay(directory: 
 
 def test_missing_directory_has_no_snapshots(directory: Path) -> None:
     assert snapshot_files.list_snapshots(directory) == []
-    assert snapshot_files.latest(directory) is None
     with pytest.raises(CorruptSnapshot, match="does not exist"):
         snapshot_files.read(directory, meta_at(5))
 
@@ -58,7 +56,9 @@ def test_missing_directory_has_no_snapshots(directory: Path) -> None:
 def test_latest_snapshot_has_highest_index(directory: Path) -> None:
     for at, term in ((9, 3), (10, 3), (8, 2)):
         take_snapshot(directory, meta_at(at, term))
-    assert snapshot_files.latest(directory) == meta_at(10, 3)
+    assert snapshot_files.verify(snapshot_files.list_snapshots(directory)[-1].path) == meta_at(
+        10, 3
+    )
 
 
 def test_only_two_newest_snapshots_are_kept(directory: Path) -> None:
@@ -81,7 +81,6 @@ def test_snapshot_is_invisible_before_commit(directory: Path) -> None:
     writer = SnapshotWriter(directory, meta_at(5))
     writer.write(b"chunk")
     assert snapshot_files.list_snapshots(directory) == []
-    assert snapshot_files.latest(directory) is None
     writer.abort()
     assert names(directory) == []
     writer.abort()
@@ -91,7 +90,7 @@ def test_abort_after_commit_changes_nothing(directory: Path) -> None:
     writer = SnapshotWriter(directory, meta_at(5))
     writer.commit()
     writer.abort()
-    assert snapshot_files.latest(directory) == meta_at(5)
+    assert snapshot_files.verify(snapshot_files.list_snapshots(directory)[-1].path) == meta_at(5)
 
 
 def test_concurrent_writers_of_one_snapshot_do_not_mix(directory: Path) -> None:
@@ -217,14 +216,6 @@ class TestCorruption:
     def test_header_with_unexpected_configuration_is_rejected(self, path: Path) -> None:
         with pytest.raises(CorruptSnapshot, match="its header says"):
             snapshot_files.read(path.parent, SnapshotMeta(5, 1))
-
-    def test_latest_skips_corrupt_snapshot(self, path: Path) -> None:
-        take_snapshot(path.parent, meta_at(8))
-        flip(snapshot_files.snapshot_path(path.parent, meta_at(8)), 100)
-        assert snapshot_files.latest(path.parent) == meta_at(5)
-        flip(path, 100)
-        with pytest.raises(CorruptSnapshot, match="00008-"):
-            snapshot_files.latest(path.parent)
 
     def test_quarantined_snapshot_is_kept_until_next_one(self, path: Path) -> None:
         snapshot_files.quarantine(path)
