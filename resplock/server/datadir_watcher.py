@@ -25,7 +25,7 @@ from resplock.server.disk.files import is_missing
 from resplock.server.disk.log import log_replaced_file
 from resplock.server.disk.snapshot_files import snapshot_path
 from resplock.server.engine import Engine
-from resplock.server.process.tasks import raise_task_error
+from resplock.server.process.tasks import start_task
 
 logger = structlog.get_logger()
 
@@ -66,8 +66,7 @@ class DataDirectoryWatcher:
             except StorageError as error:
                 self._fatal(error)
         elif self._task is None:
-            self._task = asyncio.get_running_loop().create_task(self._take_out_of_service())
-            self._task.add_done_callback(raise_task_error)
+            self._task = start_task(self._take_out_of_service())
 
     def _replace_deleted_files(self) -> None:
         log, snapshots = self._engine.log, self._engine.snapshots

@@ -21,7 +21,7 @@ from resplock.server.clients.access_control.users_file_state import UsersFileSta
 from resplock.server.clients.access_control.users_marker import UsersMarker
 from resplock.server.clocks import now_ms
 from resplock.server.engine import Engine
-from resplock.server.process.tasks import raise_task_error
+from resplock.server.process.tasks import start_task
 from resplock.system.text_files import decode
 
 logger = structlog.get_logger()
@@ -101,8 +101,7 @@ class UsersFileWatcher(UsersFileState):
 
     def start(self, stopping: asyncio.Event) -> None:
         """Poll the file for changes until `stopping` is set."""
-        self._task = asyncio.get_running_loop().create_task(self._watch(stopping))
-        self._task.add_done_callback(raise_task_error)
+        self._task = start_task(self._watch(stopping))
 
     async def _watch(self, stopping: asyncio.Event) -> None:
         """Load changed contents once two reads agree, because a half-written file can be valid.

@@ -33,7 +33,7 @@ from resplock.server.membership.departures import Departures
 from resplock.server.peer_protection import PeerProtection
 from resplock.server.peers import Hello, Identity, LinkStatus
 from resplock.server.process.memory_limit import set_limit
-from resplock.server.process.tasks import raise_task_error
+from resplock.server.process.tasks import start_task
 from resplock.server.tls import TlsReloader
 from resplock.types import NodeId
 
@@ -159,10 +159,9 @@ class ServerContext:
 
     def run_in_background(self, work: Coroutine[Any, Any, None]) -> None:
         """Run a handler's asynchronous part as a task. The task must reply through its connection."""
-        task = asyncio.get_running_loop().create_task(work)
+        task = start_task(work)
         self._tasks.add(task)  # the event loop keeps only a weak reference
         task.add_done_callback(self._tasks.discard)
-        task.add_done_callback(raise_task_error)
 
     def change_settings(self, values: Mapping[str, Any]) -> None:
         """Override settings by field name, for all later operations."""

@@ -29,7 +29,7 @@ from resplock.server.membership.membership_conflict import MembershipConflictDet
 from resplock.server.membership.provenance import ProvenanceStore
 from resplock.server.membership.rivals import RivalCheck
 from resplock.server.membership.verification import unlisted_reason
-from resplock.server.process.tasks import raise_task_error
+from resplock.server.process.tasks import start_task
 
 logger = structlog.get_logger()
 
@@ -177,10 +177,8 @@ class Membership:
         self, stopping: asyncio.Event, restart: Callable[[], None]
     ) -> Iterator[None]:
         """Run --auto-join and --auto-remove. restart: stops the server, and starts it again."""
-        rounds = asyncio.create_task(self._join_automatically(stopping, restart))
-        rounds.add_done_callback(raise_task_error)
-        removals = asyncio.create_task(self.departures.remove_unlisted())
-        removals.add_done_callback(raise_task_error)
+        rounds = start_task(self._join_automatically(stopping, restart))
+        removals = start_task(self.departures.remove_unlisted())
         try:
             yield
         finally:

@@ -26,7 +26,7 @@ from resplock.server.peers.handshake import (
 )
 from resplock.server.peers.links import Link, Session
 from resplock.server.peers.stream import Destination, Stream
-from resplock.server.process.tasks import raise_task_error
+from resplock.server.process.tasks import start_task
 
 if TYPE_CHECKING:
     from resplock.server.peers.peers import Peers
@@ -44,8 +44,7 @@ class Dialer:
         """The latest check that `check_newcomer` has started."""
         self._rejected: tuple[int, str] = (0, "")
         """The incarnation that the latest such check has rejected, and the reason."""
-        self._task = asyncio.get_running_loop().create_task(self._run())
-        self._task.add_done_callback(raise_task_error)
+        self._task = start_task(self._run())
 
     def stop(self) -> None:
         """Stop dialing. An existing session stays open."""
@@ -67,8 +66,7 @@ class Dialer:
         if newcomer.server.uuid != known.server.uuid or newcomer.incarnation == known.incarnation:
             return None
         if self._check is None or self._check.done():
-            self._check = asyncio.ensure_future(self._check_session(session, newcomer.incarnation))
-            self._check.add_done_callback(raise_task_error)
+            self._check = start_task(self._check_session(session, newcomer.incarnation))
         incarnation, reason = self._rejected
         if newcomer.incarnation == incarnation:
             return Rejection(RejectionCode.DUPLICATE_ID, reason)

@@ -33,7 +33,7 @@ from resplock.server.peers.handshake import (
     from_wire_member,
 )
 from resplock.server.peers.stream import Stream
-from resplock.server.process.tasks import raise_task_error
+from resplock.server.process.tasks import start_task
 from resplock.server.tls import TlsReloader
 from resplock.server.tls.certificates import (
     Certificate,
@@ -193,8 +193,7 @@ class KnownNodes:
             self._pending_names.add(names)
         is_due = is_new or now_ms() - self._last_lookup_ms >= limits.PEER_QUERY_INTERVAL_MS
         if is_due and (self._lookup_task is None or self._lookup_task.done()):
-            self._lookup_task = asyncio.get_running_loop().create_task(self._query_all())
-            self._lookup_task.add_done_callback(raise_task_error)
+            self._lookup_task = start_task(self._query_all())
         return is_new
 
     async def _query_all(self) -> None:

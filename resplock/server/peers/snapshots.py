@@ -59,7 +59,7 @@ from resplock.server.peers.handshake import (
 from resplock.server.peers.peers import Peers
 from resplock.server.peers.stream import Payload, Stream
 from resplock.server.process.heap import load_state
-from resplock.server.process.tasks import in_thread, raise_task_error
+from resplock.server.process.tasks import in_thread, start_task
 from resplock.state.table import LockTable
 from resplock.types import NodeId
 
@@ -143,9 +143,8 @@ class SnapshotTransfers:
         """
         if member.id in self._sending:
             return
-        task = asyncio.get_running_loop().create_task(self._send(member, meta))
+        task = start_task(self._send(member, meta))
         self._sending[member.id] = task
-        task.add_done_callback(raise_task_error)
 
     async def close(self) -> None:
         """Cancel all transfers."""
@@ -247,10 +246,7 @@ class SnapshotTransfers:
         if previous is not None:
             previous.cancel()
         stream.send(handshake.encode(self._peers.hello(ConnectionKind.SNAPSHOT)))
-        self._receiver = asyncio.get_running_loop().create_task(
-            self._receive(stream, inbox, peer_hello.server.id, previous)
-        )
-        self._receiver.add_done_callback(raise_task_error)
+        self._receiver = start_task(self._receive(stream, inbox, peer_hello.server.id, previous))
         return None
 
     async def _receive(

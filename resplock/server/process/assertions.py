@@ -7,7 +7,7 @@ The event loop's callbacks and protocols are covered here, and threads in `repor
 let the error get this far, which `tests/unit/server/process/test_assertions.py` checks:
 
 - A handler that survives any exception re-raises `AssertionError` first.
-- A task that is not awaited has `raise_task_error` as a done callback.
+- A task that is not awaited has `raise_task_error` as a done callback, which `start_task` adds.
 
 The exception is code that reads or changes the state machine. Its assertions would fail on every replica, so
 an exit would stop the whole cluster. Applying an entry makes the node stuck instead (`node.recovery`), a

@@ -2,13 +2,21 @@
 
 import asyncio
 import contextlib
-from collections.abc import Callable
+from collections.abc import Callable, Coroutine
+from typing import Any
 
 
 def raise_task_error(task: asyncio.Task[None]) -> None:
     """Re-raise a finished task's exception, so that the event loop handles it. Use as a done callback."""
     if not task.cancelled():
         task.result()
+
+
+def start_task(work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
+    """Start a task that nothing awaits, and that reports its error. The caller must keep a reference."""
+    task = asyncio.get_running_loop().create_task(work)
+    task.add_done_callback(raise_task_error)
+    return task
 
 
 async def in_thread[**Arguments, Result](

@@ -24,7 +24,7 @@ from resplock.server.disk.file_contents import Watermarks
 from resplock.server.disk.small_files import MARKS, STALE
 from resplock.server.peers import Peers, Unreachable
 from resplock.server.peers.dialer import probe_member
-from resplock.server.process.tasks import in_thread, raise_task_error
+from resplock.server.process.tasks import in_thread, start_task
 
 
 class AckWatermarkStore:
@@ -59,8 +59,7 @@ class AckWatermarkStore:
             return
         if (self._recheck is None or self._recheck.done()) and core.suspected_voters():
             self._next_recheck_ms = now_ms() + limits.PEER_QUERY_INTERVAL_MS
-            self._recheck = asyncio.get_running_loop().create_task(self._recheck_suspects())
-            self._recheck.add_done_callback(raise_task_error)
+            self._recheck = start_task(self._recheck_suspects())
 
     async def _recheck_suspects(self) -> None:
         for member in self._core.suspected_voters():
@@ -84,8 +83,7 @@ class AckWatermarkStore:
 
     def start(self) -> None:
         """Start fetching and storing the watermarks periodically."""
-        self._task = asyncio.get_running_loop().create_task(self._run())
-        self._task.add_done_callback(raise_task_error)
+        self._task = start_task(self._run())
 
     async def close(self) -> None:
         """Stop the periodic task, and update both files one last time."""

@@ -19,7 +19,7 @@ from resplock.server.disk import snapshot_files
 from resplock.server.disk.log import Log
 from resplock.server.disk.small_files import UNAPPLIED
 from resplock.server.process.heap import load_state
-from resplock.server.process.tasks import in_thread, raise_task_error
+from resplock.server.process.tasks import in_thread, start_task
 from resplock.state.table import LockTable
 
 logger = structlog.get_logger()
@@ -69,8 +69,7 @@ class RebuildJob:
     def poll(self) -> None:
         """Start a rebuild if the node needs one and none is running."""
         if self._node.recovery.needs_rebuild and (self._task is None or self._task.done()):
-            self._task = asyncio.get_running_loop().create_task(self._rebuild())
-            self._task.add_done_callback(raise_task_error)
+            self._task = start_task(self._rebuild())
 
     async def _rebuild(self) -> None:
         """Rebuild the state machine. After a failure, retry later; the leader may resync the node first."""

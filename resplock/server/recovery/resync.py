@@ -21,7 +21,7 @@ from resplock.server.disk import snapshot_files
 from resplock.server.disk.log import Log
 from resplock.server.disk.small_files import COPIED
 from resplock.server.disk.snapshot_job import SnapshotJob
-from resplock.server.process.tasks import in_thread, raise_task_error
+from resplock.server.process.tasks import in_thread, start_task
 from resplock.server.recovery import differences
 from resplock.state.table import LockTable
 from resplock.types import Index
@@ -54,10 +54,9 @@ class ResyncJob:
             self._node.recovery.health.resynced_ms = now_ms() - max(unix_ms() - last_unix_ms, 0)
 
     def _spawn(self, work: Coroutine[Any, Any, None]) -> None:
-        task = asyncio.get_running_loop().create_task(work)
+        task = start_task(work)
         self._tasks.add(task)  # the event loop keeps only a weak reference
         task.add_done_callback(self._tasks.discard)
-        task.add_done_callback(raise_task_error)
 
     def start(self, meta: SnapshotMeta, table: LockTable) -> None:
         """Start replacing the state machine with `table`, from a received snapshot that is durable."""

@@ -14,7 +14,7 @@ import structlog
 from resplock.config import Settings
 from resplock.errors import ConfigError
 from resplock.server.clocks import unix_ms
-from resplock.server.process.tasks import raise_task_error
+from resplock.server.process.tasks import start_task
 from resplock.server.tls.contexts import TlsContexts, build_contexts
 from resplock.server.tls.pem_files import FileStats, stat_files
 
@@ -119,8 +119,7 @@ class TlsReloader:
             self._poll_timer = asyncio.get_running_loop().call_later(seconds, self._start_poll)
 
     def _start_poll(self) -> None:
-        self._poll_task = asyncio.get_running_loop().create_task(self._poll_files())
-        self._poll_task.add_done_callback(raise_task_error)
+        self._poll_task = start_task(self._poll_files())
 
     async def _poll_files(self) -> None:
         """Reload the certificates if their files have changed.
