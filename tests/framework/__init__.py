@@ -50,6 +50,7 @@ Checks:
     waiting           polls for a condition with a deadline
     histories         records histories of commands under load, and checks their linearizability
     outage_watch      a holder and a contender, for procedures that promise no outage
+    behaviors         the documented replies and errors of each command, which tests must cover
     beliefs           checks that no two clients believe that they hold conflicting locks
     belief_reader     derives those beliefs from commands and replies
 

@@ -7,7 +7,6 @@ the collection commands.
 
 from collections.abc import Iterator
 from dataclasses import replace
-from typing import NamedTuple
 
 from resplock.errors import CommandError
 from resplock.redis.unsupported import explanation
@@ -47,10 +46,8 @@ __all__ = [
     "Flag",
     "Group",
     "Route",
-    "DocumentedBehavior",
     "find",
     "find_by_full_name",
-    "documented_behaviors",
 ]
 
 _MODULES = (
@@ -149,28 +146,3 @@ def find_by_full_name(full_name: bytes) -> Command | None:
     if command is None or not bar:
         return command
     return command.children.get(subcommand)
-
-
-class DocumentedBehavior(NamedTuple):
-    """A documented behavior that tests must cover. `kind` is "command", "reply" or "error"."""
-
-    command: str
-    kind: str
-    name: str
-
-
-def documented_behaviors() -> Iterator[DocumentedBehavior]:
-    """Yield a `DocumentedBehavior` for each callable command, and for each of its declared replies and error
-    codes.
-
-    A test compares these with the replies that it observes, to verify that every one of them can occur.
-    """
-    for top in COMMANDS.values():
-        for command in top.walk():
-            if command.subcommands and not command.bare:
-                continue
-            yield DocumentedBehavior(command.name, "command", command.name)
-            for reply in command.replies:
-                yield DocumentedBehavior(command.name, "reply", reply.name)
-            for code in command.all_errors:
-                yield DocumentedBehavior(command.name, "error", code)

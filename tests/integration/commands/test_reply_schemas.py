@@ -11,15 +11,9 @@ import pytest
 
 from resplock import limits
 from resplock.redis import blocking_pops
-from resplock.resp.commands import (
-    COMMANDS,
-    Command,
-    DocumentedBehavior,
-    Flag,
-    documented_behaviors,
-    find,
-)
+from resplock.resp.commands import COMMANDS, Command, Flag, find
 from resplock.resp.reply_schemas import Field, Reply, RespType
+from tests.framework.behaviors import DocumentedBehavior, documented_behaviors
 from tests.framework.fixtures import MakeServer
 from tests.framework.process import ServerProcess
 from tests.framework.waiting import eventually
