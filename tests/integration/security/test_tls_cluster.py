@@ -132,7 +132,7 @@ def test_running_cluster_switches_to_tls_node_by_node(
         for mode in ("optional", "yes"):
             for node in cluster:
                 restart(node, mode)
-    assert "falling back to plaintext" in cluster["n1"].log()
+    assert "falling back to the cluster secret" in cluster["n1"].log()
     status = cluster.leader().status()
     assert status is not None
     assert [peer[b"tls"] for peer in status["peers"]] == [1, 1]
