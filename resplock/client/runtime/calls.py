@@ -49,10 +49,6 @@ class FairSemaphore:
         self.limit = limit
         self._queue: dict[Signal, None] = {}
 
-    @property
-    def is_taken(self) -> bool:
-        return bool(self._queue)
-
     async def enter(self, signal: Signal, deadline: float) -> None:
         """Wait for the caller's turn. Raises Unsent at the deadline."""
         self._queue[signal] = None

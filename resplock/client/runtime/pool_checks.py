@@ -9,7 +9,8 @@ a query, the check asks the connection that the client would use next. Holders n
 - A pool that overrides `get_connection` is asked before each call, because it may treat callers differently.
   If it does not reply, the call fails. With `discover_nodes`, the pool cannot follow the locks to another
   node, so one that has passed before and has never sent SELECT passes, until the application reconnects it.
-- A full pool is judged by what was last seen of its connections. Only an override that selects is waited for.
+- A full pool is judged by what was last seen of its connections, until a call finds an idle one. Only an
+  override that selects, or that has never passed, is waited for.
 
 An override may also return a connection to another address, from the pool of another cluster. The check then
 follows the grant, and tests whether that connection sees the lock.
@@ -66,6 +67,11 @@ class CheckedEndpoint(Endpoint):
         self.own: tuple[str, str] | None = None
         """The database and the user of the locks' own connections, once they were needed."""
         self.has_passed = self.has_selected = self.is_down = False
+
+    @property
+    def may_select(self) -> bool:
+        """Whether an override may select a database, so that no call passes without a check."""
+        return self.has_selected or not self.has_passed
 
     def observe(self, connection: Any) -> Seen:
         """Notice later changes to a connection. redis-py has no events for them."""
@@ -172,7 +178,7 @@ class _Check:
     def needs_checkout(self) -> bool:
         """Return whether a connection has to be asked. Raises Mismatch for a full pool."""
         endpoint, pool = self._endpoint, self._pool
-        if self._has_override and endpoint.has_selected:
+        if self._has_override and endpoint.may_select:
             return True
         if (connection := pools.next_open_connection(pool)) is not None:
             seen = endpoint.observe(connection)  # before an override sends SELECT on it
@@ -267,8 +273,8 @@ class _Check:
                 # After an error reply, the connection is still open, and may still differ.
                 if is_full or not isinstance(error, ResponseError) or endpoint.address is not None:
                     return
-            elif not endpoint.has_selected:
-                can_move = endpoint.has_passed and endpoint.members is not None
+            elif not endpoint.may_select:
+                can_move = endpoint.members is not None
                 endpoint.is_down = can_move and is_node_error(error) and not is_full
                 if is_full or endpoint.is_down:
                     return

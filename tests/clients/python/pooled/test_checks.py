@@ -251,6 +251,8 @@ async def test_lock_is_acquired_while_subscriptions_fill_pool(
             else program.module.ConnectionPool(**settings)
         )
     client = program.keep(program.module.Redis.from_pool(pool))
+    if kind == "wrapping":  # an override must pass once
+        await assert_locks_in(0, server, program.lock(client, name))
     subscriptions = [client.pubsub() for _ in range(pool.max_connections)]
     for each in subscriptions:
         await maybe_await(each.subscribe(name))
@@ -259,13 +261,27 @@ async def test_lock_is_acquired_while_subscriptions_fill_pool(
         await (each.aclose() if program.is_async else maybe_await(each.close()))
 
 
-async def test_selecting_override_is_not_skipped_while_pool_is_full(
+async def test_select_that_full_pool_hid_is_rejected_once_connection_is_idle(
     server: ServerProcess, program: Program, name: str
+) -> None:
+    pool = program.module.BlockingConnectionPool(port=server.port, max_connections=1, timeout=None)
+    client = program.keep(program.module.Redis.from_pool(pool))
+    await maybe_await(client.select(3))
+    busy = await maybe_await(pool.get_connection())
+    await assert_locks_in(0, server, program.lock(client, name))
+    await maybe_await(pool.release(busy))
+    await assert_rejected(server, program.lock(client, name), "pass db=3")
+
+
+@pytest.mark.parametrize("has_passed", [False, True], ids=["first_lock", "later_lock"])
+async def test_selecting_override_is_not_skipped_while_pool_is_full(
+    server: ServerProcess, program: Program, name: str, has_passed: bool
 ) -> None:
     pool = selecting_pool(program, port=server.port, max_connections=1)
     lock = program.lock(program.keep(program.module.Redis.from_pool(pool)), name, retry_timeout=0)
     DATABASE.set(0)
-    await assert_locks_in(0, server, lock)
+    if has_passed:
+        await assert_locks_in(0, server, lock)
     busy = await maybe_await(pool.get_connection())
     DATABASE.set(3)
     with pytest.raises(redis.ConnectionError):
