@@ -20,6 +20,8 @@ from resplock.client.locks import AsyncLock, AsyncLockBase, Lock, SyncLock
 from resplock.client.protocol.options import Duration, LockOptions, parse_options
 
 _current: ContextVar[_Call] = ContextVar("resplock.current_lock")
+_RELEASE_WAIT_S = 1.0
+"""How long a release may delay the outcome of a returned future. It then continues in the background."""
 
 
 def locked[Function: Callable[..., Any]](
@@ -167,6 +169,9 @@ class _Call:
         """End a detached call, and release its hold, on any thread."""
         self.is_running = False
         holder: Any = self.lock() if manager is self._lock else manager
+        hold = holder._hold(holder._caller) if isinstance(holder, LockBase) else None
+        if hold is not None and not hold.has_named_owner:  # which gets no background retries
+            hold.release_wait_s = _RELEASE_WAIT_S
         holder.__exit__(None, None, None)
 
 

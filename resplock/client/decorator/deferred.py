@@ -23,6 +23,7 @@ from types import (
     FunctionType,
     GeneratorType,
     MethodType,
+    SimpleNamespace,
 )
 from typing import Any, NoReturn
 
@@ -38,7 +39,6 @@ _ADAPTERS = (map, filter, zip, enumerate, contextlib._GeneratorContextManagerBas
 _OBJECTS_MAX = 200
 _WIDTH_MAX = 50
 _LAYERS_MAX = 100
-_SETTERS = ("set_result", "set_exception")
 
 _GENERATOR_ADVICE = "use a with block inside the generator, or return a list"
 _COROUTINE_ADVICE = "apply locked directly to the async def, and await the result inside it"
@@ -85,10 +85,16 @@ class ResultCheck:
     async def reject(self, future: concurrent.futures.Future[Any]) -> NoReturn:
         """Stop the future of an `async def`, whose event loop may close before it could release the lock."""
         if not future.cancel():
-            with contextlib.suppress(
-                Exception
-            ):  # without blocking the loop, which the job may need
-                await asyncio.wrap_future(future)
+            # The job may need the loop, and needs the lock even if this task is canceled.
+            ended = asyncio.gather(asyncio.wrap_future(future), return_exceptions=True)
+            cancellation = None
+            while not ended.done():
+                try:
+                    await asyncio.wait([ended])
+                except asyncio.CancelledError as error:
+                    cancellation = error
+            if cancellation:
+                raise cancellation
         raise self._error("an unfinished future", _FUTURE_ADVICE)
 
     def _error(self, kind: str, advice: str) -> TypeError:
@@ -130,33 +136,27 @@ class ResultCheck:
 def release_when_done(key: object, future: Any, release: Callable[[], object]) -> None:
     """Call `release` once, in the thread that completes `future`, before the application sees its outcome.
 
-    A done callback alone is too late: by then, the application may have tried the lock again, or exited.
+    A done callback alone is too late: by then, the application may have tried the lock again, or exited. So
+    this adds a waiter, as `concurrent.futures.wait` does. Waiters run under the future's mutex, which every
+    way to see the outcome needs.
     """
-    unclaimed = [(future, release)]  # emptied, so that a finished future is in no reference cycle
+    unclaimed = [release]  # emptied, so that a finished future does not keep the lock object alive
 
     def release_once(_: object = None) -> None:
         try:
-            patched, callback = unclaimed.pop()
+            callback = unclaimed.pop()
         except IndexError:
             return
-        for name in _SETTERS:
-            vars(patched).pop(name, None)
         try:
             callback()
         except Exception:  # noqa: BLE001 - the call that took the lock has returned
             logger.exception("failed to release lock %r after its work had ended", key)
 
-    def complete(setter: Callable[..., None], /, *args: Any, **options: Any) -> None:
-        try:
-            release_once()
-        finally:
-            setter(*args, **options)
-
+    events = dict.fromkeys(("add_result", "add_exception", "add_cancelled"), release_once)
     with future._condition:
         if not future.done():
-            for name in _SETTERS:
-                setattr(future, name, partial(complete, getattr(future, name)))
-            # For a cancellation. It goes first, because another callback may wait for the same lock.
+            future._waiters.insert(0, SimpleNamespace(**events))
+            # `cancel` runs no waiter. This goes first, because another callback may wait for the same lock.
             future._done_callbacks.insert(0, release_once)
             return
     release_once()

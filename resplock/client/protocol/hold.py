@@ -87,6 +87,8 @@ class Hold:
         """How many commands that change the TTL have been started."""
         self.has_named_owner = False
         """Whether the application chose the owner. See `named_owners`."""
+        self.release_wait_s = math.inf
+        """How long the release may block, if that is less than its retries would take."""
         self._deadline_ttl_s = ttl_s or math.inf
         """The TTL that the deadline was computed from."""
         self.deadline = _deadline(sent_at, ttl_s) if ttl_s else math.inf

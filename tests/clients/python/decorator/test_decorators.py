@@ -13,7 +13,7 @@ import subprocess
 import sys
 import threading
 from collections.abc import AsyncIterator, Callable, Iterator
-from concurrent.futures import Future, ThreadPoolExecutor
+from concurrent.futures import Future, ThreadPoolExecutor, wait
 from datetime import timedelta
 from types import SimpleNamespace
 from typing import Any
@@ -26,6 +26,8 @@ import redis.asyncio
 import resplock
 from tests.clients.python.programs import Program, maybe_await
 from tests.framework.process import ServerProcess
+from tests.framework.proxy import Proxy
+from tests.framework.waiting import eventually
 from tests.framework.wire import by_field
 
 EXITS_AFTER_FUTURE = """
@@ -34,8 +36,10 @@ from concurrent.futures import Future
 import redis, resplock
 
 def work():
-    future = resplock.locked(redis.Redis(port=sys.argv[1]), sys.argv[2])(Future)()
-    threading.Thread(target=future.set_result, args=[None], daemon=True).start()
+    future = Future()
+    thread = threading.Thread(target=future.set_result, args=[None], daemon=True)
+    resplock.locked(redis.Redis(port=sys.argv[1]), sys.argv[2])(lambda: future)()
+    thread.start()
     future.result()
 
 if sys.argv[3] == "worker":
@@ -438,6 +442,55 @@ class TestResults:
             await view()
         assert (seen == [True]) if is_started else queued.cancelled()
         assert token(name) is None
+
+    async def test_canceled_async_function_keeps_lock_until_returned_job_ends(
+        self, async_client: Any, name: str, token: Any
+    ) -> None:
+        job, has_returned = Future(), asyncio.Event()
+        job.set_running_or_notify_cancel()
+        view = resplock.locked(async_client, name)(as_async(lambda: has_returned.set() or job))
+        call = asyncio.create_task(view())
+        await has_returned.wait()
+        for _ in range(2):
+            call.cancel()
+            await asyncio.wait([call], timeout=0.1)
+        held = token(name)
+        job.set_result(None)
+        with pytest.raises(asyncio.CancelledError):
+            await call
+        assert (held is not None, token(name)) == (True, None)
+
+    def test_returned_future_completes_while_server_is_frozen(
+        self, server: ServerProcess, name: str, token: Any
+    ) -> None:
+        with (
+            Proxy([server.port]) as link,
+            redis.Redis(port=link.port) as client,
+            ThreadPoolExecutor(1) as pool,
+        ):
+            future = resplock.locked(client, name, ttl=600)(pool.submit)(
+                (gate := threading.Event()).wait, 30
+            )
+            link.freeze()
+            gate.set()
+            try:
+                assert pool.submit(future.result).result(timeout=3)
+            finally:
+                link.disconnect()
+                link.thaw()
+            eventually(lambda: token(name) is None)
+
+    def test_future_is_done_only_after_release_if_its_setter_was_bound_earlier(
+        self, client: Any, name: str, token: Any
+    ) -> None:
+        decorated = resplock.locked(client, name, blocking=False)(lambda result: result)
+        with ThreadPoolExecutor(1) as pool:
+            for _ in range(20):
+                set_result = (future := Future()).set_result
+                decorated(future)
+                pool.submit(set_result, None)
+                assert wait([future], 30).done
+                assert token(name) is None
 
     @pytest.mark.parametrize("how", ["worker", "immediate"])
     def test_process_that_exits_after_returned_future_has_released_lock(
