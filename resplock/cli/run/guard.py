@@ -105,13 +105,15 @@ class Guard:
         """Terminate the job, given the last sample."""
         command, traits = self._command, self._traits
         assert command is not None
-        is_terminating = self._shared[_IS_TERMINATING]
+        is_terminating, ends_daemons = self._shared[_IS_TERMINATING], self._shared[_ENDS_DAEMONS]
 
         def counts(process: procfs.Process) -> bool:
             now = procfs.read_process(process.pid) or process  # it may have become a daemon
-            return process.pid == command.pid or bool(traits and traits.may_keep_lock(now))
+            if process.pid == command.pid or traits is None:
+                return process.pid == command.pid
+            return not traits.is_foreign(now) if ends_daemons else traits.may_keep_lock(now)
 
-        if not (is_terminating or self._shared[_ENDS_DAEMONS]):
+        if not is_terminating:
             tree = procfs.subtrees(counts, among=tree)
         job = self._find([command, *tree], command)
         termination = Termination(self._grace_s, [each.pid for each in job if is_terminating])

@@ -28,8 +28,6 @@ _STOP_WAIT_S = 0.5
 """How long descendants may take to handle a stop signal, for example to restore the terminal's settings."""
 _STOP_POLL_INTERVAL_S = 0.01
 _STOP_ROUNDS_MAX = 10
-_KILLED_STATUSES = (128 + signal.SIGKILL, 128 + signal.SIGTERM)
-"""A shell's status after its last command was killed. The JVM also exits like this after SIGTERM."""
 
 
 class ProcessTree:
@@ -57,13 +55,11 @@ class ProcessTree:
         self._pid = 0
         self._traits: Traits | None = None
         """None if orphans do not count, or cannot be found."""
-        self._awaited: procfs.Process | None = None
-        """The background process that was found last, which saves scanning /proc while it lasts."""
         self.signaled: set[int] = set()
         """The descendants that were already asked to exit."""
         self._unrelated: set[int] = set()
         """Children that are not the command's: the helpers, and any that the caller started before exec."""
-        if self.reap():  # this process already has children
+        if had_children := self.reap():
             children = (each for each in self.descendants() if each.parent == os.getpid())
             self._unrelated.update(child.pid for child in children)
         has_procfs = procfs.read_process(os.getpid()) is not None
@@ -90,7 +86,7 @@ class ProcessTree:
             if track_background:
                 pipe = os.readlink(f"/proc/self/fd/{background_end}")
                 owner = b"RESPLOCK_OWNER=" + environment[b"RESPLOCK_OWNER"]
-                self._traits = Traits((os.getsid(0), self._pid), pipe, owner)
+                self._traits = Traits((os.getsid(0), self._pid), pipe, owner, had_children)
             self.guard = Guard(self._pid, self._traits, self._unrelated, grace_s)
             self._unrelated.add(self.guard.pid)
         os.write(gate_opener, b"\1")
@@ -120,7 +116,7 @@ class ProcessTree:
 
     def _record_exit(self, status: int) -> None:
         self.returncode = status
-        if self._traits and self.guard and (status < 0 or status in _KILLED_STATUSES):
+        if self._traits and self.guard and status < 0:
             # Its children in other sessions now look like daemons.
             self.was_killed = True
             self.guard.include_daemons()
@@ -137,19 +133,30 @@ class ProcessTree:
         # Zombies count until they are reaped, because one may have forked during the scan.
         if self._traits is None:
             return False
-        sessions, last = self._traits.sessions, self._awaited
-        now = last and procfs.read_process(last.pid)
-        if not (last and now and now.identity == last.identity and now.session in sessions):
-            self._awaited = next((it for it in self.descendants() if it.session in sessions), None)
-        return self._awaited is not None
+        # The children first, because this is polled, and a scan reads every process of the host.
+        children = map(procfs.read_process, procfs.children(os.getpid()) - self._unrelated)
+        sessions, found = self._traits.sessions, self._own(list(filter(None, children)))
+        return any(it.session in sessions for it in found) or any(
+            it.session in sessions for it in self._own(self.descendants())
+        )
 
     def background_process(self) -> procfs.Process | None:
         """Return the oldest process that keeps the lock, if it can be seen."""
-        return (
-            next(filter(self._traits.may_keep_lock, self.descendants()), None)
-            if self._traits
-            else None
-        )
+        found = self._own(self.descendants())
+        return self._traits and next(filter(self._traits.may_keep_lock, found), None)
+
+    def _own(self, found: list[procfs.Process]) -> list[procfs.Process]:
+        """Return the descendants in `found`, except foreign orphans and theirs."""
+        own = {it.pid for it in found if it.parent == os.getpid()} - self._foreign(found)
+        return procfs.subtrees(lambda it: it.pid in own, among=found)
+
+    def _foreign(self, found: list[procfs.Process]) -> set[int]:
+        children, traits = (it for it in found if it.parent == os.getpid()), self._traits
+        return {it.pid for it in children if traits and traits.is_foreign(it)}
+
+    def spare_foreign_orphans(self) -> None:
+        """Exclude the caller's orphans from a termination."""
+        self._unrelated |= self._foreign(self.descendants())
 
     def has_descendants(self) -> bool:
         """Return whether any process of the tree remains. Call this after the command has exited."""

@@ -40,6 +40,8 @@ HIDDEN_WORKER = (
 )
 """Drops its privileges if it has any. Only root can see its descriptors."""
 SHELL = ("sh", "-c", '"$@"; echo next', "shell")
+PASSING = ("sh", "-c", '"$@"; exit', "passing")
+"""Exits with its child's status."""
 ORPHANING = ("sh", "-c", '("$@" &); exec sleep 1000', "orphaning")
 EXITING = ("sh", "-c", '"$@" &', "exiting")
 CLOSING = (*PYTHON, "import subprocess, sys; subprocess.run(sys.argv[1:])")
@@ -49,6 +51,13 @@ DETACHING = (*PYTHON, "import subprocess as s, sys; s.run(sys.argv[1:], start_ne
 DAEMON = ("setsid", "bash", "-c", 'exec "$@" 10>&-', "daemon")
 LATER = ("sh", "-c", 'sleep 0.5; exec "$@"', "later")
 """Lets the guard see the processes that have been started so far."""
+WITH_SIDECAR = (
+    "sh",
+    "-c",
+    'mkfifo go; (read line <go; sleep 600 & echo $! >server) >/dev/null & exec "$@"',
+    "entrypoint",
+)
+"""Starts a script before `resplock run`. On request, that leaves a server behind and exits."""
 PARENTS = {
     "shell": ("bash", "-c", '"$@" 10>&-; echo next', "parent"),
     "python": CLOSING,
@@ -85,9 +94,9 @@ def start(server: ServerProcess, name: str, tmp_path: Path) -> Iterator[Start]:
     """Return a function that starts `resplock run`, and returns it with the PID that its job prints."""
     started: list[tuple[Job, procfs.Process | None]] = []
 
-    def start_job(*words: str) -> tuple[Job, int]:
+    def start_job(*words: str, caller: Words = ()) -> tuple[Job, int]:
         run = (*COMMAND, "run", "--url", f"redis://127.0.0.1:{server.port}", "--lock", name)
-        job = Job((*run, *words), tmp_path)
+        job = Job((*caller, *run, *words), tmp_path)
         pid = int(job.output.line())
         started.append((job, procfs.read_process(pid)))
         return job, pid
@@ -118,15 +127,23 @@ class TestKilledParent:
         assert job.output.rest() == "SIGTERM\n"
         assert "the command was killed" in job.errors
 
-    @pytest.mark.parametrize("shell", [(), ("sh", "-c", '"$@"; exit', "shell")], ids=["", "shell"])
-    def test_detached_child_of_killed_command_is_terminated(
-        self, start: Start, shell: Words
-    ) -> None:
-        job, worker = start("--grace", "0.2", *shell, *DETACHING, *WORKER)
+    def test_detached_child_of_killed_command_is_terminated(self, start: Start) -> None:
+        job, worker = start("--grace", "0.2", *DETACHING, *WORKER)
         os.kill(parent_of(worker), signal.SIGKILL)
         assert (job.wait(), is_alive(worker)) == (137, False)
 
+    @pytest.mark.parametrize("status", [137, 143])
+    def test_exit_status_of_killed_helper_does_not_terminate_job(
+        self, start: Start, status: int
+    ) -> None:
+        job, worker = start("sh", "-c", f'"$@" & exit {status}', "script", *WORKER)
+        eventually(lambda: job.errors)
+        assert f"waiting for process {worker} " in job.errors
+        os.kill(worker, signal.SIGKILL)
+        assert (job.wait(), job.output.rest()) == (status, "")
+
     @pytest.mark.timeout(180)  # Go may have to compile its standard library
+    @pytest.mark.parametrize("shell", [SHELL, PASSING], ids=["next step", "last step"])
     @pytest.mark.parametrize(
         "language",
         [
@@ -136,7 +153,13 @@ class TestKilledParent:
         ],
     )
     def test_child_of_parent_killed_below_shell_keeps_lock(
-        self, start: Start, server: ServerProcess, name: str, tmp_path: Path, language: str
+        self,
+        start: Start,
+        server: ServerProcess,
+        name: str,
+        tmp_path: Path,
+        language: str,
+        shell: Words,
     ) -> None:
         parent = PARENTS[language]
         if not shutil.which(parent[0]):
@@ -144,12 +167,12 @@ class TestKilledParent:
         if language == "go":
             source = Path(__file__).with_name("parent.go")
             parent = (str(go_toolchain.build(source, tmp_path / "parent")),)
-        job, worker = start(*SHELL, *parent, *WORKER)
+        job, worker = start(*shell, *parent, *WORKER)
         os.kill(parent_of(worker), signal.SIGKILL)
         eventually(lambda: f"waiting for process {worker} (python" in job.errors)
         assert server.call("EXISTS", name)
         os.kill(worker, signal.SIGKILL)
-        assert (job.wait(), server.call("EXISTS", name)) == (0, 0)
+        assert (job.wait(), server.call("EXISTS", name)) == (0 if shell is SHELL else 137, 0)
 
     @pytest.mark.parametrize("session", [(), ("setsid",)], ids=["", "own session"])
     def test_child_of_failed_command_keeps_lock(self, start: Start, session: Words) -> None:
@@ -167,6 +190,37 @@ class TestKilledParent:
         job, worker = start("--close", *CLOSING, *WORKER)
         os.kill(parent_of(worker), signal.SIGKILL)
         assert (job.wait(), is_alive(worker)) == (137, True)
+
+
+class TestOrphanOfCaller:
+    @pytest.mark.parametrize("ending", ["exit", "killed command", "killed wrapper"])
+    def test_is_neither_awaited_nor_terminated(
+        self, start: Start, tmp_path: Path, ending: str
+    ) -> None:
+        words = ("bash", "-c", '"$@" 10>&- & read line', "script", *WORKER)
+        job, worker = start("--grace", "0.2", *words, caller=WITH_SIDECAR)
+        (tmp_path / "go").write_text("\n")
+        file = tmp_path / "server"
+        eventually(lambda: file.exists() and file.read_text())
+        other = int(file.read_text())
+        try:
+            eventually(lambda: parent_of(other) == job.pid)
+            if ending == "exit":
+                job.input.write(b"\n")
+                eventually(lambda: f"waiting for process {worker} " in job.errors)
+                os.kill(worker, signal.SIGKILL)
+            elif ending == "killed command":
+                os.kill(parent_of(worker), signal.SIGKILL)
+            else:  # the notice comes after the guard's next sample
+                job.input.write(b"\n")
+                eventually(lambda: job.errors)
+                os.kill(job.pid, signal.SIGKILL)
+            job.wait()
+            eventually(lambda: not is_alive(worker))
+            assert is_alive(other)
+        finally:
+            with suppress(ProcessLookupError):
+                os.kill(other, signal.SIGKILL)
 
 
 class TestKilledWrapper:
