@@ -24,6 +24,7 @@ import sys
 import time
 from collections.abc import Collection
 from contextlib import suppress
+from itertools import chain
 
 from resplock.cli.run import launch, procfs
 from resplock.cli.run.job import Traits
@@ -77,22 +78,21 @@ class Guard:
         """Run the guard process. The parent kills it once the job has ended."""
         closed = select.poll()
         closed.register(lifeline, select.POLLIN)
-        tree: list[procfs.Process] = []
-        sample_at = 0.0
+        earlier: list[procfs.Process] = []
+        latest, sample_at = earlier, 0.0
         while clock() < self._shared[_KILL_AT] + _OVERDUE_S:
-            latest = tree
+            earlier = latest
             if clock() >= sample_at:
                 latest = self._sample()
                 sample_at = clock() + _SAMPLE_INTERVAL_PER_THREAD_S * sum(
                     it.threads for it in latest
                 )
-            if closed.poll(0):  # the parent has died, so `latest` may be incomplete
+            if closed.poll(_POLL_INTERVAL_S * 1000):
                 break
-            tree = latest
-            closed.poll(_POLL_INTERVAL_S * 1000)
         else:  # the parent is stopped, and still has all its descendants
-            tree = self._sample()
-        self._terminate(tree)
+            earlier = latest = self._sample()
+        # A dying parent loses its descendants before the lifeline closes, so `latest` may be incomplete.
+        self._terminate(earlier, latest)
 
     def _sample(self) -> list[procfs.Process]:
         """Return the command, the orphans that the parent has adopted, and their descendants."""
@@ -101,8 +101,8 @@ class Guard:
             pids += procfs.children(pid)
         return list(filter(None, map(procfs.read_process, pids)))
 
-    def _terminate(self, tree: list[procfs.Process]) -> None:
-        """Terminate the job, given the last sample."""
+    def _terminate(self, *samples: list[procfs.Process]) -> None:
+        """Terminate the job, given the last samples."""
         command, traits = self._command, self._traits
         assert command is not None
         is_terminating, ends_daemons = self._shared[_IS_TERMINATING], self._shared[_ENDS_DAEMONS]
@@ -113,9 +113,8 @@ class Guard:
                 return process.pid == command.pid
             return not traits.is_foreign(now) if ends_daemons else traits.may_keep_lock(now)
 
-        if not is_terminating:
-            tree = procfs.subtrees(counts, among=tree)
-        job = self._find([command, *tree], command)
+        trees = (it if is_terminating else procfs.subtrees(counts, among=it) for it in samples)
+        job = self._find([command, *chain.from_iterable(trees)], command)
         termination = Termination(self._grace_s, [each.pid for each in job if is_terminating])
         termination.kill_at = min(termination.kill_at, self._shared[_KILL_AT])
         kill_rounds = 0
