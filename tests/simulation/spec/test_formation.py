@@ -80,17 +80,19 @@ SEARCHED = bound([SMALL], [SMALL.where(CHANGES=2, LISTS=4), SMALL.where(SLOW=1)]
 
 RULES = {
     "wait_ends_when_rival_is_silent": edit(
-        RivalCheck.finish_round, 'not in ("", self.ignored_id)', "is None"
+        RivalCheck.finish_round,
+        'rival_id not in ("",',
+        'rival_id not in ("", self._stored.rival_id,',
     ),
     "one_round_forms_cluster": edit(Formation.on_round, "found == previous", "True"),
     "one_round_verifies": edit(Verification._verify, "servers == self._previous_servers", "True"),
     "waiting_node_stops_single_node": edit(
         Verification._waits_for_me, "report.is_verifying", "False"
     ),
-    "only_serving_cluster_is_rival": edit(RivalCheck.finish_round, "_has_quorum(hellos)", "False"),
-    "yielded_node_is_rival": edit(
-        RivalCheck._other_clusters, "_service_of(reply).has_yielded", "False"
+    "only_serving_cluster_is_rival": edit(
+        RivalCheck.finish_round, "_has_quorum(each.values())", "False"
     ),
+    "yielded_node_is_rival": edit(RivalCheck._other_clusters, "report.has_yielded", "False"),
     "claimed_node_never_yields": edit(
         RivalCheck.on_claim, "_service_of(reply).is_serving", "False"
     ),
