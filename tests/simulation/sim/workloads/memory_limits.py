@@ -13,6 +13,8 @@ from collections import Counter
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any
 
+from msgspec.structs import replace
+
 from resplock import limits
 from resplock import operations as ops
 from resplock.node.messages import MemoryLimit
@@ -169,6 +171,8 @@ class MemoryLimitScenario:
         self._rejected: Counter[str] = Counter()
         self._expired_first: list[tuple[LockName, ...]] = []
         """For each command of the current entry, the result of `_expire_overdue`."""
+        self._forgotten: set[int] = set()
+        """The log indexes of its releases whose REQUEST ID the full cluster did not remember (I66)."""
         self._probe_results: list[ops.Result] = []
         self.reply_lead_ms = 0
         """How early cached replies expire in the current entry."""
@@ -229,7 +233,7 @@ class MemoryLimitScenario:
         if shadow.expiries_left > 0 and 0 < oldest_ms <= entry.stamp_ms + self.reply_lead_ms:
             raise Violation(f"I45: entry {entry.first} keeps an old cached reply near the limit")
         pairs = zip(entry.operations, entry.outcomes, strict=True)
-        self._expired_first = []
+        self._expired_first, self._forgotten = [], set()
         for index, (operation, outcome) in enumerate(pairs, entry.first):
             shadow._set_sender(list(senders), index - entry.first)
             self._expired_first.append(self._expire_overdue(operation, index))
@@ -247,6 +251,9 @@ class MemoryLimitScenario:
             fenced_locks.check_token(operation, outcome)
             is_new = _is_new_data(shadow, operation)
             shadow._apply_operation(operation, index)
+            is_full = 0 < self._limit_bytes < before_bytes + _SMALL_BYTES
+            if is_full and _is_forgotten_release(shadow, operation, outcome):
+                self._forgotten.add(index)
             if isinstance(operation, ops.SetMemoryLimits):
                 self._follow_limits(voters, operation, before_bytes)
             elif self._limit_bytes and shadow.memory.used_bytes > before_bytes:
@@ -380,9 +387,10 @@ class MemoryLimitScenario:
 
     def without_rejections(self, entry: AppliedEntry) -> AppliedEntry:
         """Return the entry as the other checkers see it."""
-        pairs = list(
-            map(_as_other_checkers_see, entry.operations, entry.outcomes, self._expired_first)
-        )
+        operations: list[Any] = list(entry.operations)
+        for index in self._forgotten:
+            operations[index - entry.first] = replace(operations[index - entry.first], request=b"")
+        pairs = list(map(_as_other_checkers_see, operations, entry.outcomes, self._expired_first))
         return dataclasses.replace(
             entry,
             operations=[operation for operation, _ in pairs],
@@ -437,6 +445,16 @@ class MemoryLimitScenario:
         replies = Counter(repr(call.command) for call in calls if call.result in _OOM)
         if unlogged := replies - self._rejected:
             raise Violation(f"I43: {next(iter(unlogged))} got -OOM, but the log has another result")
+
+
+def _is_forgotten_release(table: LockTable, operation: ops.Operation, outcome: ops.Answer) -> bool:
+    """Return whether a release was applied without caching its reply, which an inner one must not be."""
+    return (
+        isinstance(operation, ops.Release)
+        and isinstance(outcome, ops.Released | ops.NotHeld | ops.NotOwner | ops.Stale)
+        and not (isinstance(outcome, ops.Released) and outcome.holds)
+        and table.reply_cache.get(operation.owner, operation.request, (operation.name,)) is None
+    )
 
 
 def _as_other_checkers_see(

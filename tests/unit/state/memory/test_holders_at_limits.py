@@ -36,6 +36,15 @@ def test_inner_release_uses_release_reserve_up_to_ceiling(server: CommandReplica
     assert server.apply(first, first, second) == [ops.Released(2), ops.Released(2), OUT_OF_MEMORY]
 
 
+@pytest.mark.parametrize(("limit_bytes", "copy"), [(1, ops.NotHeld), (1 << 30, ops.Released)])
+def test_last_release_succeeds_without_room_for_its_reply(
+    server: CommandReplica, limit_bytes: int, copy: type
+) -> None:
+    limit_to(server, limit_bytes)
+    release = bind("LOCK.RELEASE plain me REQUEST 1")
+    assert [type(each) for each in server.apply(release, release)] == [ops.Released, copy]
+
+
 @pytest.mark.parametrize("limit_bytes", [1, 1 << 30])
 def test_native_unlock_runs_after_reply_budget_is_spent(
     server: CommandReplica, limit_bytes: int
