@@ -21,7 +21,12 @@ import build_hook  # noqa: E402 (needs the path above)
 import check_python  # noqa: E402
 
 _PROJECT = build_hook.full_package().raw_config["project"]
-_COMPILER_INPUTS = ("pyproject.toml", "scripts/compile_modules.py", "scripts/machine_code.h")
+_COMPILER_INPUTS = (
+    "pyproject.toml",
+    "scripts/compile_modules.py",
+    "scripts/early_binding.py",
+    "scripts/machine_code.h",
+)
 """The files that a compilation needs besides the package. pyproject.toml has mypy's settings."""
 
 

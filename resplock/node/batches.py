@@ -82,12 +82,6 @@ class BatchState(enum.Enum):
     """The batch certainly had no effect, so its commands are resubmitted."""
 
 
-_QUEUED: Final = BatchState.QUEUED
-_RESOLVED: Final = BatchState.RESOLVED
-_RETURNED: Final = BatchState.RETURNED
-"""Module-level `Final` aliases, which the compiled build loads faster than enum attributes."""
-
-
 @final
 class Batch:
     """The commands of one log entry, with the clients that await their results.
@@ -132,7 +126,7 @@ class Batch:
         """The log index of the last user change that was applied when permissions were checked."""
 
         # Set by the `mark_` methods. The numbers stay when the batch is resolved or returned.
-        self.state = _QUEUED
+        self.state = BatchState.QUEUED
         self.leader_id: NodeId | None = None
         self.term = Term(0)
         """The term in which the batch was proposed, or forwarded to `leader_id`."""
@@ -175,14 +169,14 @@ class Batch:
         self.read_id = read_id
 
     def _dispatch(self, state: BatchState, leader_id: NodeId, term: Term) -> None:
-        assert self.state is _QUEUED, "resubmitted commands need a new batch"
+        assert self.state is BatchState.QUEUED, "resubmitted commands need a new batch"
         self.state, self.leader_id, self.term = state, leader_id, term
 
     def mark_resolved(self, results: Sequence[Result]) -> None:
         """Enter RESOLVED, with one result for each operation."""
         assert not self.is_resolved, "a batch is resolved only once"
         assert len(results) == len(self.operations), "each command must get exactly one result"
-        self.state, self.results = _RESOLVED, results
+        self.state, self.results = BatchState.RESOLVED, results
 
     def mark_failed(self, error: Result) -> None:
         """Enter RESOLVED, with the same result for every operation."""
@@ -190,22 +184,22 @@ class Batch:
 
     def mark_returned(self) -> None:
         """Enter RETURNED."""
-        self.state, self.results = _RETURNED, ()
+        self.state, self.results = BatchState.RETURNED, ()
 
     @property
     def is_pending(self) -> bool:
         """Whether the batch's outcome is still unknown."""
-        return self.state is not _RESOLVED and self.state is not _RETURNED
+        return self.state is not BatchState.RESOLVED and self.state is not BatchState.RETURNED
 
     @property
     def is_resolved(self) -> bool:
         """Whether the state is RESOLVED."""
-        return self.state is _RESOLVED
+        return self.state is BatchState.RESOLVED
 
     @property
     def is_returned(self) -> bool:
         """Whether the state is RETURNED."""
-        return self.state is _RETURNED
+        return self.state is BatchState.RETURNED
 
     # --- commands --------------------------------------------------------------------------------
 

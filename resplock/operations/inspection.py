@@ -21,13 +21,12 @@ def types_in(union: object) -> frozenset[type]:
 
 
 QUERY_TYPES: Final = types_in(Query)
-_SORT_RO: Final = SortRo
 
 
 def keys_read_by(query: Any) -> tuple[LockName, ...]:
     """Return the keys that a query or an operation reads; empty if it may read any key."""
     # BY and GET patterns can name any key.
-    if type(query) is _SORT_RO and (query.by_pattern is not None or query.get_patterns):
+    if type(query) is SortRo and (query.by_pattern is not None or query.get_patterns):
         return ()
     # When compiled, `getattr` with a default would create an AttributeError for most queries.
     names: tuple[LockName, ...] | None = query.names if hasattr(query, "names") else None

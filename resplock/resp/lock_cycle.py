@@ -18,10 +18,6 @@ from resplock.resp.commands import COMMANDS
 from resplock.resp.validation import integer_cache
 from resplock.types import DB_PREFIXES, LockName
 
-# The compiled build loads a `Final` directly, but looks up an imported name on every use.
-_ACQUIRE: Final = Acquire
-_RELEASE: Final = Release
-_PREFIXES: Final = DB_PREFIXES
 _bind_any_acquire: Final = COMMANDS[b"LOCK.ACQUIRE"].bind
 _bind_any_release: Final = COMMANDS[b"LOCK.RELEASE"].bind
 _KNOWN_TTLS: Final[dict[bytes, Any]] = integer_cache(Integer(maximum=limits.TTL_MS_MAX))
@@ -37,7 +33,7 @@ def bind_acquire(argv: list[bytes], db: int) -> Any:
         if argv[ttl_at] == b"TTL" and argv[request_at] == b"REQUEST":
             ttl_ms, request = _KNOWN_TTLS.get(argv[ttl_at + 1]), argv[request_at + 1]
             if ttl_ms is not None and 1 <= len(request) <= limits.REQUEST_BYTES_MAX:
-                return _ACQUIRE(LockName(_PREFIXES[db] + argv[1]), argv[2], ttl_ms, request)
+                return Acquire(LockName(DB_PREFIXES[db] + argv[1]), argv[2], ttl_ms, request)
     return _bind_any_acquire(argv, db)
 
 
@@ -48,7 +44,7 @@ def bind_release(argv: list[bytes], db: int) -> Any:
         if len(digits) <= _VERSION_DIGITS_MAX and digits.isdigit() and digits[0] != _ZERO:
             version = int(digits)
             if version <= limits.VERSION_MAX:
-                return _RELEASE(LockName(_PREFIXES[db] + argv[1]), argv[2], version)
+                return Release(LockName(DB_PREFIXES[db] + argv[1]), argv[2], version)
     return _bind_any_release(argv, db)
 
 

@@ -61,6 +61,7 @@ def clone(tmp_path: Path) -> Path:
     """A repository with one module to compile, which has to be written yet."""
     for name in (
         "scripts/compile_modules.py",
+        "scripts/early_binding.py",
         "scripts/machine_code.h",
         "resplock/compiled.py",
         "resplock/system/memory.py",
@@ -100,6 +101,70 @@ def test_multiply_add_is_not_fused_even_with_full_optimization(clone: Path) -> N
     assert not compiling.returncode, compiling.stderr
     imports = COMPARE[: COMPARE.index("numbers =")]
     assert run(clone, imports + "print(trial.remainder(1.0, 10.0, 0.1))").stdout == "0.0\n"
+
+
+RECORDS = """
+import enum
+from typing import final
+
+@final
+class Grant:
+    token = 7
+
+@final
+class Denial:
+    reason = "held"
+
+class Color(enum.Enum):
+    RED = 1
+
+NAMES = {"é": Grant}
+LIMIT = 3
+"""
+USES_RECORDS = """
+from resplock import records
+from resplock.records import NAMES, Color, Denial, Grant
+
+TABLE = [1]
+
+def describe(answer: Grant | Denial) -> object:
+    if type(answer) is not Grant:
+        return answer.reason
+    return (answer.token, "é", type(records.Denial()) is Denial, NAMES["é"] is Grant, Color.RED, TABLE)
+
+def shadow(Grant: int) -> int:
+    return Grant + records.LIMIT
+
+def fail() -> None:
+    raise KeyError(Grant)
+"""
+REPLACE_NAMES = """
+import traceback
+from resplock import compiled
+compiled.choose()
+from resplock import records, trial
+assert not trial.__file__.endswith(".py"), trial.__file__
+grant, denial, red = records.Grant(), records.Denial(), records.Color.RED
+records.Denial = trial.Denial = trial.Grant = trial.NAMES = trial.Color = trial.TABLE = None
+records.LIMIT = 4
+assert trial.describe(grant) == (7, "é", True, True, red, [1])
+assert trial.describe(denial) == "held"
+assert trial.shadow(1) == 5
+try:
+    trial.fail()
+except KeyError as error:
+    print(traceback.extract_tb(error.__traceback__)[-1].line)
+"""
+
+
+@pytest.mark.timeout(300)
+def test_globals_other_than_numbers_are_bound_early(clone: Path) -> None:
+    (clone / "resplock" / "records.py").write_text(RECORDS)
+    (clone / "resplock" / "trial.py").write_text(USES_RECORDS)
+    compiling = run(clone, COMPILE)
+    assert compiling.returncode == 0, compiling.stderr
+    replacing = run(clone, REPLACE_NAMES)
+    assert replacing.stdout == "raise KeyError(Grant)\n", replacing.stderr
 
 
 @pytest.mark.slow

@@ -26,9 +26,6 @@ _NUMERIC_QUERIES: Final = frozenset(
     }
 )
 """Common queries whose reply is short, however large their keys are."""
-_SORT_RO: Final = ops.SortRo
-_GET_LOCK: Final = ops.GetLock
-"""Module-level `Final` aliases, which the compiled build loads faster than a module's attributes."""
 
 
 @final
@@ -66,9 +63,9 @@ class QueryWindow:
 
 def _estimate_bytes(query: Any, table: LockTable) -> int:
     """Estimate the size of a query's keys and reply."""
-    if type(query) is _SORT_RO and query.get_patterns:
+    if type(query) is ops.SortRo and query.get_patterns:
         return limits.VALUES_BYTES_MAX  # the values of any keys
-    size = _listed_bytes(query, table) if type(query) is _GET_LOCK else 0
+    size = _listed_bytes(query, table) if type(query) is ops.GetLock else 0
     for name in ops.keys_read_by(query):
         if type(query) in _NUMERIC_QUERIES or (lock := table.locks.get(name)) is None:
             size += len(name)

@@ -64,8 +64,6 @@ _LARGE_READ_BYTES: Final = 32 * 1024
 _LARGE_REPLY_BYTES: Final = 16 * 1024
 """Pops with larger replies count toward the turn's budget. An entry has room for 64 MiB of the others."""
 
-_LOG: Final = Route.LOG
-"""A module-level `Final` alias, which the compiled build loads faster than an enum attribute."""
 
 _SHUTTING_DOWN = ErrorValue(
     "INDOUBT",
@@ -306,7 +304,9 @@ class Connection(asyncio.Protocol):
 
     def propose(self, operations: list[Operation]) -> None:
         """Propose operations together. None of them may block."""
-        self._engine.submit(self.start_submission(_LOG, len(operations), operations), operations)
+        self._engine.submit(
+            self.start_submission(Route.LOG, len(operations), operations), operations
+        )
 
     def start_submission(
         self, route: Route | None = Route.LOCAL, count: int = 1, commands: Sequence[object] = ()

@@ -47,10 +47,6 @@ NO_REPLY: Final = object()
 REPLIES_LATER: Final = object()
 """Returned by a handler that will reply through `Connection.reply_later` or a `Submission`."""
 
-_LOCAL: Final = Route.LOCAL
-_READ: Final = Route.READ
-_FAST: Final = Flag.FAST
-"""Module-level `Final` aliases, which the compiled build loads faster than enum attributes."""
 
 _SUBSCRIBER_COMMANDS = frozenset(
     {
@@ -136,9 +132,9 @@ class Dispatcher:
         """Route a bound command to the component that executes it."""
         if type(bound) is LocalCall:
             self._run_locally(connection, bound)
-        elif command.route is _READ:
+        elif command.route is Route.READ:
             if command.is_batchable:
-                submission = connection.start_submission(_READ, commands=(bound,))
+                submission = connection.start_submission(Route.READ, commands=(bound,))
                 self._engine.submit_query(submission, cast(Query, bound))
             else:
                 # The reply may be a 1 MB page, so no other query of this client runs concurrently.
@@ -224,7 +220,7 @@ class Dispatcher:
 
 def _is_timed(command: Command) -> bool:
     """Return whether a command is tracked in INFO commandstats."""
-    return command.route is _LOCAL and _FAST not in command.flags
+    return command.route is Route.LOCAL and Flag.FAST not in command.flags
 
 
 def _is_allowed(connection: Connection, command: Command, argv: list[bytes]) -> bool:

@@ -10,7 +10,7 @@ of command type (a query after outstanding operations, an operation after a quer
 either), the remaining commands wait until all outstanding ones have replies.
 """
 
-from typing import Any, Final, final
+from typing import Any, final
 
 from resplock import limits
 from resplock.errors import CommandError
@@ -32,9 +32,6 @@ CACHE_INTERVAL = 17
 for clients that never repeat a command. The interval is odd so that two alternating commands, such as
 LOCK.ACQUIRE and LOCK.RELEASE, are both cached.
 """
-
-_READ: Final = Route.READ
-"""A module-level `Final` alias, which the compiled build loads faster than an enum attribute."""
 
 
 @final
@@ -215,7 +212,7 @@ def _may_propose(connection: Connection) -> bool:
 def _may_join_queries(connection: Connection, command: Command) -> bool:
     """Return whether a command is a cheap query that may start behind the outstanding commands."""
     return (
-        command.route is _READ
+        command.route is Route.READ
         and command.is_batchable
         and connection.replies.accepts_query
         and not connection.output.is_skipping

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from scripts.compile_modules import GROUPS, ROOT, modules
+from tests import ROOT
 from tests.repository.tooling.narrowing import Risk, find_risks
 
 pytestmark = [pytest.mark.standard, pytest.mark.timeout(600)]
@@ -80,6 +80,9 @@ def test_audit_reports_exactly_the_unsafe_functions(tmp_path: Path) -> None:
 
 def test_compiled_modules_have_only_reviewed_risks(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(ROOT)
+    monkeypatch.syspath_prepend(ROOT / "scripts")
+    from compile_modules import GROUPS, modules
+
     listed = tomllib.loads(Path(__file__).with_name("narrowing.toml").read_text())
     reviewed = {
         Risk(path, *site.split(": "), call)

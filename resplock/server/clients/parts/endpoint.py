@@ -6,7 +6,7 @@ I/O layer. Invariant: a connection that enters a closed state ends its attached 
 import asyncio
 from collections.abc import Callable
 from socket import socket
-from typing import Final, final
+from typing import final
 
 from resplock.errors import ProtocolError
 from resplock.limits import LINGER_MS_MAX, OUTPUT_PAUSE_BYTES
@@ -14,11 +14,6 @@ from resplock.server.clients.parts.attachments import Attachment
 from resplock.server.clients.parts.lifecycle import ConnectionState
 from resplock.server.clients.parts.output import Output
 from resplock.server.clients.send_queue import Sender, SendQueue
-
-_OPEN: Final = ConnectionState.OPEN
-_LINGERING: Final = ConnectionState.LINGERING
-_CLOSED: Final = ConnectionState.CLOSED
-"""Module-level `Final` aliases, which the compiled build loads faster than enum attributes."""
 
 
 @final
@@ -34,7 +29,7 @@ class Endpoint:
         self._output = output
         self._attachment = attachment
         self._transport: asyncio.Transport | None = None
-        self._state = _OPEN
+        self._state = ConnectionState.OPEN
         self._is_reading = True
         self._linger_timer: asyncio.TimerHandle | None = None
         self._is_socket_full = False
@@ -158,7 +153,7 @@ class Endpoint:
     @property
     def is_closing(self) -> bool:
         """Whether the connection is closed, or closes once the client has its replies."""
-        return self._state is not _OPEN
+        return self._state is not ConnectionState.OPEN
 
     @property
     def is_shutting_down(self) -> bool:
@@ -168,7 +163,7 @@ class Endpoint:
     @property
     def is_closed(self) -> bool:
         """Whether the connection has stopped running commands and delivering results."""
-        return self._state is _CLOSED or self._state is _LINGERING
+        return self._state is ConnectionState.CLOSED or self._state is ConnectionState.LINGERING
 
     def drain(self) -> None:
         """Enter DRAINING. The connection must not be closed."""
@@ -177,7 +172,7 @@ class Endpoint:
     def reject(self, error: ProtocolError) -> None:
         """Record a protocol error, and enter REJECTING unless the connection is already closing."""
         self.protocol_error = error
-        if self._state is _OPEN:
+        if self._state is ConnectionState.OPEN:
             self._state = ConnectionState.REJECTING
 
     def shut_down(self) -> None:
@@ -194,7 +189,7 @@ class Endpoint:
         if transport is None or transport.is_closing() or self._state is ConnectionState.DRAINING:
             self.close()
             return
-        self._stop(_LINGERING)
+        self._stop(ConnectionState.LINGERING)
         self._output.flush()
         self._output.close()
         self._when_sent(transport.write_eof)
@@ -203,7 +198,7 @@ class Endpoint:
 
     def close(self) -> None:
         """Flush buffered replies and close."""
-        self._stop(_CLOSED)
+        self._stop(ConnectionState.CLOSED)
         if (transport := self._transport) is not None:
             self._output.flush()
             self._when_sent(transport.close)
@@ -211,7 +206,7 @@ class Endpoint:
 
     def abort(self) -> None:
         """Close immediately, discarding buffered replies."""
-        self._stop(_CLOSED)
+        self._stop(ConnectionState.CLOSED)
         self._discard_queue()
         if self._transport is not None:
             self._transport.abort()
@@ -222,7 +217,7 @@ class Endpoint:
         After EOF or a reset, the event loop may run a turn before it calls `connection_lost`.
         """
         if self._transport is not None and self._transport.is_closing():
-            self._stop(_CLOSED)
+            self._stop(ConnectionState.CLOSED)
 
     def on_lost(self) -> None:
         """Enter CLOSED, and release the transport, which the event loop has closed."""
@@ -231,7 +226,7 @@ class Endpoint:
         self._output.close()
         if self._linger_timer is not None:
             self._linger_timer.cancel()
-        self._stop(_CLOSED)
+        self._stop(ConnectionState.CLOSED)
 
     def _stop(self, state: ConnectionState) -> None:
         self._state = state

@@ -7,17 +7,13 @@ Invariant: a client gets only the results of its oldest outstanding `Submission`
 """
 
 from collections.abc import Sequence
-from typing import Final, final
+from typing import final
 
 from resplock.node.submissions import Submission
 from resplock.resp.commands import Route
 
 READ_BATCH_MAX = 16
 """The most queries that a connection has outstanding. Each reply can be about 15 KB."""
-
-_LOG: Final = Route.LOG
-_READ: Final = Route.READ
-"""Module-level `Final` aliases, which the compiled build loads faster than enum attributes."""
 
 
 @final
@@ -31,7 +27,7 @@ class ReplyOrder:
 
         They are checked again when the user's permissions change.
         """
-        self._route: Route | None = _LOG
+        self._route: Route | None = Route.LOG
         self._started = 0
         self._finished = 0
         """The outstanding submissions have the numbers from `_finished` up to `_started`."""
@@ -64,17 +60,19 @@ class ReplyOrder:
     @property
     def is_writing(self) -> bool:
         """Whether the latest commands go through the log."""
-        return self._route is _LOG or self._route is None
+        return self._route is Route.LOG or self._route is None
 
     @property
     def accepts_write(self) -> bool:
         """Whether a write may start behind the outstanding commands."""
-        return not self.outstanding or self._route is _LOG
+        return not self.outstanding or self._route is Route.LOG
 
     @property
     def accepts_query(self) -> bool:
         """Whether a cheap query may start behind the outstanding commands."""
-        return not self.outstanding or (self._route is _READ and self.outstanding < READ_BATCH_MAX)
+        return not self.outstanding or (
+            self._route is Route.READ and self.outstanding < READ_BATCH_MAX
+        )
 
     @property
     def is_blocked(self) -> bool:
