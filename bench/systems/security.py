@@ -31,17 +31,18 @@ class Security:
 
     def resplock_flags(self, port: int) -> list[str]:
         """Return the flags with which resplock serves only TLS, on `port`, and requires a login."""
-        return [*self._tls_flags(port), "--tls-cluster", "yes", "--users-file", self.users_file]
+        return [*self.tls_flags(port), "--tls-cluster", "yes", "--users-file", self.users_file]
 
     def redis_flags(self, port: int) -> list[str]:
         """Return the equivalent of `resplock_flags` for redis-server."""
-        return [*self._tls_flags(port), "--requirepass", PASSWORD, "--user", USER, *RULES]
+        return [*self.tls_flags(port), "--requirepass", PASSWORD, "--user", USER, *RULES]
 
     def client_flags(self) -> list[str]:
         """Return the flags of lockbench and etcdbench."""
         return ["-t", self.ca, "-u", USER, "-a", PASSWORD]
 
-    def _tls_flags(self, port: int) -> list[str]:
+    def tls_flags(self, port: int) -> list[str]:
+        """Return the flags with which resplock or Redis serves only TLS, on `port`."""
         return [
             *("--port", "0", "--tls-port", str(port), "--tls-auth-clients", "no"),
             *("--tls-cert-file", self.certificate, "--tls-key-file", self.key),

@@ -31,7 +31,6 @@ START_DEADLINE_S = 60.0
 STOP_DEADLINE_S = 20.0
 SPARE_FILES = 200
 """The number of file descriptors that a server needs in addition to its connections."""
-TICKS_PER_S = os.sysconf("SC_CLK_TCK")
 
 
 class BenchError(Exception):
@@ -284,9 +283,9 @@ class Resplock(Server):
 
 
 def cpu_s_of(pid: int) -> float:
-    """Return the total user and system CPU time of all threads of a process. See proc(5)."""
-    fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
-    return (int(fields[11]) + int(fields[12])) / TICKS_PER_S
+    """Return the total user and system CPU time of all threads of a process. Raises OSError."""
+    # The ID that clock_getcpuclockid(3) returns, which Python lacks. /proc has only multiples of 10 ms.
+    return time.clock_gettime(~pid << 3 | 2)
 
 
 def memory_mb_of(pid: int, field: str = "VmRSS") -> float:

@@ -2,7 +2,6 @@
 
 import argparse
 import datetime
-import fnmatch
 import secrets
 import sys
 import time
@@ -19,13 +18,14 @@ from bench.systems.etcd import EtcdCluster
 from bench.systems.redisraft import RedisRaftCluster
 from bench.systems.servers import CHECKOUT, ROOT, BenchError, Build, Redis, benchmark, data_parent
 from bench.width import report
-from bench.width.loads import LOADS, PROGRAMS
+from bench.width.loads import LOADS, PROGRAMS, help_text, matching
 from bench.width.report import ETCD, OURS, REDIS, REDISRAFT, Results
 from bench.width.runner import Runner, System
 
 NAMES = [*PROGRAMS, *LOADS]
 SMOKE_LOADS = [
-    "official",
+    "official-pipelined",
+    "script",
     "limit",
     "rejected",
     "renew",
@@ -128,24 +128,12 @@ def publish_results(results: Results) -> None:
     save(results, DATA)
 
 
-def parse_loads(text: str) -> list[str]:
-    """Return the loads that match a list of glob patterns. Raises argparse.ArgumentTypeError."""
-    names = []
-    for pattern in text.split(","):
-        if not (found := fnmatch.filter(NAMES, pattern)):
-            raise argparse.ArgumentTypeError(f"no load matches {pattern!r}: {', '.join(NAMES)}")
-        names += found
-    return list(dict.fromkeys(names))
-
-
 def parse_options() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="python -m bench.width", description=width.__doc__)
     parser.formatter_class = argparse.RawDescriptionHelpFormatter
     described = {name: each.description for name, each in PROGRAMS.items()}
     described |= {name: each.description for name, each in LOADS.items()}
-    parser.epilog = "loads:\n" + "\n".join(
-        f"  {name:29}{text.replace('`', '')}" for name, text in described.items()
-    )
+    parser.epilog = help_text(described)
     add = parser.add_argument
     figures.add_peer_options(parser)
     add(
@@ -156,12 +144,12 @@ def parse_options() -> argparse.Namespace:
     )
     add(
         "--loads",
-        type=parse_loads,
+        type=partial(matching, NAMES),
         metavar="LIST",
         help="names or glob patterns, such as plain,redisson-*",
     )
-    add("--rounds", type=int, help="runs per load and system (default: 15)")
-    add("--seconds", type=float, help="duration of each run (default: 0.25)")
+    add("--rounds", type=int, help="runs per load and system (default: 25)")
+    add("--seconds", type=float, help="duration of each run (default: 0.15)")
     add(
         "--checkout",
         action="append",
@@ -187,7 +175,7 @@ def parse_options() -> argparse.Namespace:
     if parser.parse_args().smoke:
         parser.set_defaults(loads=SMOKE_LOADS, rounds=1, seconds=0.05)
     else:
-        parser.set_defaults(loads=NAMES, rounds=15, seconds=0.25)
+        parser.set_defaults(loads=NAMES, rounds=25, seconds=0.15)
     options = parser.parse_args()
     if options.rounds < 1 or options.seconds <= 0:
         parser.error("--rounds and --seconds must be positive")

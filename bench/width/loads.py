@@ -1,13 +1,16 @@
 """The loads: what resplock is sent, and what Redis and RedisRaft are sent for the same purpose."""
 
+import argparse
+import fnmatch
+import hashlib
 from collections.abc import Callable
 from functools import partial
 from typing import NamedTuple
 
-from bench.systems.security import KEY_PREFIX, PASSWORD, USER
+from bench.systems.security import KEY_PREFIX, RULES, USER
 from bench.systems.servers import BenchError
 from bench.width.recording import KEY, recording_of
-from bench.width.replay import CONNECTION, ID, ID_LENGTH, NUMBER, Plan, Step, pipelined, step
+from bench.width.replay import CONNECTION, ID, ID_LENGTH, LOGIN, NUMBER, Plan, Step, pipelined, step
 from resplock import limits
 
 FRESH = f"{KEY_PREFIX}:{ID}"
@@ -21,7 +24,6 @@ SCANNED_LOCKS = 100_000
 
 OK, ONE, NIL = "+OK ", ":1 ", "$-1 "
 GRANTED, RELEASED = "~ granted ~ version :", "~ released "
-LOGIN = step(f"AUTH {USER} {PASSWORD}", OK)
 
 type Planner = Callable[[], Plan]
 """Returns a plan, after recording its library if necessary. Raises BenchError."""
@@ -178,13 +180,41 @@ def large_values() -> Plan:
     return Plan([steps[0], step(f"GET {FRESH}", f"${len(value)} "), steps[1]])
 
 
+_TOGGLE_SCRIPT = """
+local lock, owner = KEYS[1], ARGV[1]
+if redis.call('hexists', lock, owner) == 0 then
+    if redis.call('exists', lock) ~= 0 then
+        return 0
+    end
+    redis.call('hset', lock, owner, 1)
+    return redis.call('pexpire', lock, tonumber(ARGV[2]))
+end
+redis.call('hdel', lock, owner)
+return 2 + redis.call('publish', 'unlocked:' .. lock, owner)
+"""
+"""Acquires a lock and returns 1, or releases it and returns 2. It is no library's, so it is interpreted."""
+
+
+def script_cycle() -> Plan:
+    sha = hashlib.sha1(_TOGGLE_SCRIPT.encode(), usedforsecurity=False).hexdigest()
+    command = f"EVALSHA {sha} 1 {FRESH} {ID} 30000"
+    return Plan([step(command, ONE), step(command, ":2 ")], scripts=[_TOGGLE_SCRIPT])
+
+
+# --- variants -------------------------------------------------------------------------------------
+
+
+def shaped(planner: Planner, connections: int, depth: int = 1) -> Plan:
+    return planner()._replace(connections=connections, depth=depth)
+
+
+def logged_in(planner: Planner) -> Plan:
+    plan = planner()
+    return plan if plan.logs_in else plan._replace(setup=[LOGIN, *plan.setup])
+
+
 def restricted(name: str) -> Load:
     """Return a variant of a load, for a user who is limited to a key prefix."""
-
-    def logged_in(planner: Planner) -> Plan:
-        plan = planner()
-        return plan._replace(setup=[LOGIN, *plan.setup])
-
     _, ours, theirs = LOADS[name]
     description = f"`{name}` as a restricted user"
     return Load(description, partial(logged_in, ours), partial(logged_in, theirs or ours))
@@ -195,7 +225,17 @@ LOADS: dict[str, Load] = {
         "`LOCK.ACQUIRE` and `LOCK.RELEASE`, against `SET NX` and `DEL`", lock_cycle, set_cycle
     ),
     "official": Load("The official clients' cycle, against redis-py", official_cycle, redis_py),
+    # RedisRaft runs one command per connection at a time, so a pipeline would leave it mostly idle.
+    "official-pipelined": Load(
+        "`official`, 64 at a time on one connection, against redis-py on 64",
+        partial(shaped, official_cycle, connections=1, depth=64),
+        redis_py,
+    ),
     "redis-py": Load("redis-py's lock", redis_py),
+    "redis-py-single": Load(
+        "redis-py's lock on one connection", partial(shaped, redis_py, connections=1)
+    ),
+    "script": Load("An interpreted script with seven calls per cycle", script_cycle),
     "redisson-lock": Load("Redisson's lock", partial(redisson, "plain")),
     "redisson-fair": Load("Redisson's fair lock", partial(redisson, "fair")),
     "redisson-read": Load("Redisson's read lock", partial(redisson, "read")),
@@ -271,6 +311,30 @@ LOADS |= {
     ),
     "large-values": Load("`SET`, `GET` and `DEL` of 200 KB", large_values),
 }
+
+
+def preparation(plan: Plan, has_user: bool = True) -> Step:
+    """Return the commands that delete a system's data, and create the user and the plan's scripts."""
+    # The last pattern is for the keys in which Redisson keeps each reader's timeout.
+    user = step(f"ACL SETUSER {USER} {' '.join(RULES)} ~{{{KEY_PREFIX}*", OK)
+    scripts = (Step([["SCRIPT", "LOAD", each]], ["$40 "]) for each in plan.scripts)
+    return pipelined(step("FLUSHALL", OK), *[user] * has_user, *scripts)
+
+
+def matching(names: list[str], text: str) -> list[str]:
+    """Return the names that match a list of glob patterns. Raises argparse.ArgumentTypeError."""
+    matches = []
+    for pattern in text.split(","):
+        if not (found := fnmatch.filter(names, pattern)):
+            raise argparse.ArgumentTypeError(f"no load matches {pattern!r}: {', '.join(names)}")
+        matches += found
+    return list(dict.fromkeys(matches))
+
+
+def help_text(descriptions: dict[str, str]) -> str:
+    """Format the loads for `--help`."""
+    lines = (f"  {name:29}{text.replace('`', '')}" for name, text in descriptions.items())
+    return "\n".join(["loads:", *lines])
 
 
 class Program(NamedTuple):

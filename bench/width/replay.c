@@ -1,10 +1,11 @@
 // replay: a closed-loop load generator for any sequence of commands, with one thread and one epoll loop.
 // It checks every reply, and exits with status 1 at the first unexpected one. replay.py builds and runs it.
 //
-// usage: replay PORT CONNECTIONS SECONDS CYCLES SETUP_STEPS RECONNECT < STEPS
+// usage: replay PORT CONNECTIONS DEPTH SECONDS CYCLES SETUP_STEPS RECONNECT [PID...] < STEPS
 //
 // Each connection to 127.0.0.1:PORT runs the first SETUP_STEPS steps once. The other steps are a cycle, which it repeats
-// until SECONDS have passed and CYCLES have started. The output is the number of cycles, and the seconds until the last ended.
+// until SECONDS have passed and CYCLES have started. A connection sends each step DEPTH times in one write, for as many cycles.
+// The output is the number of cycles, the seconds until the last ended, and the CPU seconds of each PID during that time.
 //
 // STEPS is a sequence of records: a letter, a length, a colon, and that many bytes. The letters are:
 //   T           bytes to send
@@ -23,15 +24,17 @@
 
 enum { RECORDS_MAX = 1 << 14, STEPS_MAX = 64, BUFFER_BYTES = 1 << 21, SILENCE_MS_MAX = 30000 };
 typedef struct { char kind, *bytes; int length; } record;
+typedef struct { uint64_t id, number; } cycle;
 typedef struct {
   int fd, step, filled;
-  record *awaited; // the pattern of the next reply
-  uint64_t id, cycle_id, number, scanned;
+  record *patterns, *awaited; // the patterns of the step's replies, and of the next one
+  cycle *cycles, *replying;   // the concurrent cycles, and the one that gets the next reply
+  uint64_t id, scanned;
   char *in;
 } conn;
 
 static record records[RECORDS_MAX], *steps[STEPS_MAX];
-static int step_count, setup_steps, port, reconnect, poller, active;
+static int step_count, setup_steps, port, depth, reconnect, poller, active;
 static uint64_t serial, cycles, cycles_min, deadline;
 
 [[noreturn]] static void fail(const char *what) { fprintf(stderr, "%s\n", what); exit(1); }
@@ -59,27 +62,35 @@ static void open_connection(conn *c) {
   check(!epoll_ctl(poller, EPOLL_CTL_ADD, c->fd, &(struct epoll_event){.events = EPOLLIN, .data.ptr = c}), "epoll_ctl");
 }
 
-static void send_step(conn *c) {
-  static char out[BUFFER_BYTES];
-  char *end = out;
+static char out[BUFFER_BYTES];
+
+// Appends the current step of one cycle to `out`, and returns the new end.
+static char *append_step(char *end, conn *c, const cycle *y) {
   record *r = steps[c->step];
   for (; r->kind != 'R'; r++) {
     if (end + r->length + 64 > out + BUFFER_BYTES) fail("a step is too large");
     if (r->kind == 'T') end = mempcpy(end, r->bytes, r->length);
-    else if (r->kind == 'V') end += sprintf(end, "$%d\r\n%lu\r\n", snprintf(nullptr, 0, "%lu", c->number), c->number);
+    else if (r->kind == 'V') end += sprintf(end, "$%d\r\n%lu\r\n", snprintf(nullptr, 0, "%lu", y->number), y->number);
     else if (r->kind == 'N') {
       struct timespec t; clock_gettime(CLOCK_REALTIME, &t);
       end += sprintf(end, "%013ld", t.tv_sec * 1000 + t.tv_nsec / 1000000);
-    } else end += sprintf(end, "%012lx", r->kind == 'I' ? c->cycle_id : c->id);
+    } else end += sprintf(end, "%012lx", r->kind == 'I' ? y->id : c->id);
   }
-  c->awaited = r;
+  c->awaited = c->patterns = r;
+  return end;
+}
+
+static void send_step(conn *c) {
+  char *end = out;
+  for (cycle *y = c->replying = c->cycles; y < c->cycles + depth; y++) end = append_step(end, c, y);
   check(send(c->fd, out, end - out, MSG_NOSIGNAL) == end - out, "send"); // blocks only for a large value
 }
 
 static void start_cycle(conn *c) {
   if (cycles >= cycles_min && now_ns() >= deadline) { active--; return; }
   if (reconnect) { close(c->fd); open_connection(c); }
-  cycles++; c->cycle_id = new_id(); c->step = setup_steps;
+  for (cycle *y = c->cycles; y < c->cycles + depth; y++) y->id = new_id();
+  cycles += depth; c->step = setup_steps;
   send_step(c);
 }
 
@@ -103,13 +114,14 @@ static void on_reply(conn *c, const char *reply, int length) {
     exit(1);
   }
   char *after_number = nullptr;
-  if (rest < reply + length && isdigit(*rest)) c->number = strtoull(rest, &after_number, 10);
+  if (rest < reply + length && isdigit(*rest)) c->replying->number = strtoull(rest, &after_number, 10);
   if ((++c->awaited)->kind == 'R') return;
+  if (c->replying < c->cycles + depth - 1) { c->replying++; c->awaited = c->patterns; return; }
   uint64_t keys = atol(c->awaited->bytes);
   if (keys) {
     if (!after_number) fail("a reply to SCAN has no cursor");
     c->scanned += atol(after_number + strlen("\r\n*"));
-    if (c->number) { send_step(c); return; }
+    if (c->replying->number) { send_step(c); return; }
     if (c->scanned < keys) fail("SCAN missed keys");
     c->scanned = 0;
   }
@@ -137,22 +149,33 @@ static void serve_until_idle() {
   }
 }
 
+static double cpu_s(const char *pid) {
+  clockid_t clock; struct timespec t;
+  if (clock_getcpuclockid(atoi(pid), &clock) || clock_gettime(clock, &t)) fail("a server has exited");
+  return t.tv_sec + t.tv_nsec / 1e9;
+}
+
 int main(int argc, char **argv) {
-  if (argc != 7) fail("usage: replay PORT CONNECTIONS SECONDS CYCLES SETUP_STEPS RECONNECT < STEPS");
+  enum { FIRST_PID = 8 };
+  if (argc < FIRST_PID) fail("usage: replay PORT CONNECTIONS DEPTH SECONDS CYCLES SETUP_STEPS RECONNECT [PID...] < STEPS");
   int count = atoi(argv[2]);
-  port = atoi(argv[1]); cycles_min = atol(argv[4]); setup_steps = atoi(argv[5]); reconnect = atoi(argv[6]);
+  port = atoi(argv[1]); depth = atoi(argv[3]); cycles_min = atol(argv[5]); setup_steps = atoi(argv[6]); reconnect = atoi(argv[7]);
   read_steps();
   serial = now_ns() / 100; poller = epoll_create1(0);
   conn *all = calloc(count, sizeof *all);
   for (conn *c = all; c < all + count; c++) {
-    c->id = new_id(); c->in = malloc(BUFFER_BYTES);
+    c->id = new_id(); c->in = malloc(BUFFER_BYTES); c->cycles = calloc(depth, sizeof(cycle));
     open_connection(c);
     if (setup_steps) { active++; send_step(c); }
   }
   serve_until_idle();
+  double start_cpu_s[argc];
+  for (int i = FIRST_PID; i < argc; i++) start_cpu_s[i] = cpu_s(argv[i]);
   uint64_t start = now_ns();
-  deadline = start + atof(argv[3]) * 1e9; active = count;
+  deadline = start + atof(argv[4]) * 1e9; active = count;
   for (conn *c = all; c < all + count; c++) start_cycle(c);
   serve_until_idle();
-  printf("%lu %.6f\n", cycles, (now_ns() - start) / 1e9);
+  printf("%lu %.6f", cycles, (now_ns() - start) / 1e9);
+  for (int i = FIRST_PID; i < argc; i++) printf(" %.6f", cpu_s(argv[i]) - start_cpu_s[i]);
+  printf("\n");
 }

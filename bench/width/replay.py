@@ -6,7 +6,9 @@ from collections.abc import Sequence
 from typing import NamedTuple
 
 from bench.clients.lockbench import build_generator
+from bench.systems.security import PASSWORD, USER
 from bench.systems.servers import ROOT, BenchError, Server
+from bench.width.report import Run
 
 ID = "<id>"
 """In an argument: a new ID for each cycle."""
@@ -37,6 +39,9 @@ def step(command: str, reply: str) -> Step:
     return Step([command.split()], [reply])
 
 
+LOGIN = step(f"AUTH {USER} {PASSWORD}", "+OK ")
+
+
 def pipelined(*steps: Step) -> Step:
     """Return one step that sends the commands of all `steps`."""
     return Step(
@@ -57,10 +62,17 @@ class Plan(NamedTuple):
     scripts: Sequence[str] = ()
     """The scripts to load before that."""
     connections: int = 64
+    depth: int = 1
+    """The number of concurrent cycles on each connection, which sends a step for all of them in one write."""
     reconnects: bool = False
     """Whether each cycle has a new connection."""
     library: str = ""
     """The name and version of the library that the commands were recorded from."""
+
+    @property
+    def logs_in(self) -> bool:
+        """Whether the connections log in as the restricted user."""
+        return LOGIN in (*self.setup, *self.cycle)
 
 
 class Replay:
@@ -70,20 +82,20 @@ class Replay:
         self._binary = ROOT / "build" / "replay"
         build_generator(ROOT / "bench" / "width" / "replay.c", self._binary)
 
-    def run(
-        self, server: Server, plan: Plan, seconds: float = 0, cycles: int = 0
-    ) -> tuple[int, float]:
-        """Start cycles for `seconds`, and at least `cycles`. Return their number and the elapsed seconds.
+    def run(self, nodes: Sequence[Server], plan: Plan, seconds: float = 0, cycles: int = 0) -> Run:
+        """Start cycles on the first node for `seconds`, and at least `cycles`.
 
         Raises BenchError at the first unexpected reply.
         """
         numbers = (
-            server.port,
+            nodes[0].port,
             plan.connections,
+            plan.depth,
             seconds,
             cycles,
             len(plan.setup),
             +plan.reconnects,
+            *(node.pid for node in nodes),
         )
         done = subprocess.run(
             [self._binary, *map(str, numbers)],
@@ -93,24 +105,28 @@ class Replay:
         )
         if done.returncode:
             raise BenchError(" ".join(done.stderr.decode(errors="replace").split()))
-        completed, elapsed_s = done.stdout.split()
-        return int(completed), float(elapsed_s)
+        completed, elapsed_s, *cpu_s = done.stdout.split()
+        return Run(int(completed), float(elapsed_s), [float(each) for each in cpu_s])
 
 
 def _encode_step(each: Step) -> bytes:
     """Return the records of a step, as replay.c describes them."""
     assert len(each.commands) == len(each.replies)
     assert all(each.replies), "an empty pattern would accept any reply"
-    request = "".join(
-        f"*{len(command)}\r\n{''.join(map(_encode_argument, command))}" for command in each.commands
-    )
     records = [
         (_RECORD_KINDS[part], "") if part in _RECORD_KINDS else ("T", part)
-        for part in _PLACEHOLDER.split(request)
+        for part in _PLACEHOLDER.split(request_of(each))
     ]
     records += [("R", reply.replace(" ", "\r\n")) for reply in each.replies]
     records.append(("E", str(each.scanned_keys)))
     return "".join(f"{kind}{len(text)}:{text}" for kind, text in records).encode("latin-1")
+
+
+def request_of(each: Step) -> str:
+    """Return a step's commands in RESP, still with their placeholders."""
+    return "".join(
+        f"*{len(command)}\r\n{''.join(map(_encode_argument, command))}" for command in each.commands
+    )
 
 
 def _encode_argument(word: str) -> str:

@@ -35,6 +35,14 @@ class Row(msgspec.Struct):
     def ratios(self, baseline: str) -> list[float]:
         return [a / b for a, b in zip(self.rates(OURS), self.rates(baseline), strict=True)]
 
+    def cpu_ratios(self, baseline: str, nodes: slice) -> list[float]:
+        """Return, for each round, our CPU time per cycle on `nodes` relative to the baseline's."""
+        ours, theirs = (
+            [sum(run.cpu_s[nodes]) / run.cycles for run in self.runs[system]]
+            for system in (OURS, baseline)
+        )
+        return [a / b for a, b in zip(ours, theirs, strict=True)]
+
 
 class Results(msgspec.Struct):
     """Everything that `--json` saves."""
@@ -65,6 +73,11 @@ def sections(results: Results) -> str:
             "CPU time of the leader in microseconds per cycle, with the sum over all nodes in parentheses:",
             table(header, cpu),
         ]
+        for checkout in (each for each in systems if each not in (OURS, REDISRAFT, REDIS)):
+            parts += [
+                f"CPU time per cycle relative to {checkout}, within each round. Below 1, resplock uses less:",
+                _cpu_ratio_table(loads, checkout),
+            ]
     if programs:
         systems = [each for each in results.versions if each not in (REDIS, REDISRAFT)]
         parts += [
@@ -116,6 +129,16 @@ def _ratio_table(rows: dict[str, Row], systems: list[str], unit: str) -> str:
     return table(header, cells, 2)
 
 
+def _cpu_ratio_table(rows: dict[str, Row], checkout: str) -> str:
+    nodes = {"Leader": slice(1), "All nodes": slice(None)}
+    cells = (
+        [name, *(format_ratios(row.cpu_ratios(checkout, each)) for each in nodes.values())]
+        for name, row in rows.items()
+        if OURS in row.runs and checkout in row.runs
+    )
+    return table(["Load", *nodes], cells)
+
+
 def _cell(row: Row, system: str) -> str:
     """Return our own result, or its ratio to another system."""
     if system in row.failures:
@@ -132,7 +155,7 @@ def _cell(row: Row, system: str) -> str:
 def _cpu_cell(row: Row, system: str) -> str:
     if not (runs := row.runs.get(system)):
         return "Failed" if system in row.failures else NOT_MEASURED
-    # Totals, not medians: a run lasts only a few dozen clock ticks.
+    # Totals, not medians, to include occasional work such as snapshots.
     us_per_s = 1e6 / sum(run.cycles for run in runs)
     leader_us = sum(run.cpu_s[0] for run in runs) * us_per_s
     total_us = sum(sum(run.cpu_s) for run in runs) * us_per_s

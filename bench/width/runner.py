@@ -11,9 +11,8 @@ from typing import Any
 
 from bench.clients.client import Client
 from bench.systems.cluster import RaftCluster
-from bench.systems.security import KEY_PREFIX, RULES, USER
 from bench.systems.servers import BenchError, Resplock, Server
-from bench.width.loads import Load, Program
+from bench.width.loads import Load, Program, preparation
 from bench.width.replay import Plan, Replay
 from bench.width.report import ETCD, REDIS, REDISRAFT, Results, Row, Run
 
@@ -63,31 +62,25 @@ class Runner:
 
     def _prepare(self, system: System, plan: Plan) -> None:
         """Replace the system's data with what the plan needs."""
-        leader = system.processes()[0]
-        with Client(leader.connect()) as client:
-            client.call("FLUSHALL")
-            # The last pattern is for the keys in which Redisson keeps each reader's timeout.
-            client.call("ACL", "SETUSER", USER, *RULES, f"~{{{KEY_PREFIX}*")
-            for script in plan.scripts:
-                client.call("SCRIPT", "LOAD", script)
+        nodes = system.processes()
+        with Client(nodes[0].connect()) as client:
+            for command in preparation(plan).commands:
+                client.call(*command)
         if plan.fill:
-            self._replay.run(leader, Plan(plan.fill), cycles=plan.fill_count)
+            self._replay.run(nodes, Plan(plan.fill), cycles=plan.fill_count)
         if plan.library:
             self._results.libraries.add(plan.library)
 
     def _run_load(self, system: System, plan: Plan, may_repeat: bool = True) -> Run:
         nodes = system.processes()
-        before = [node.cpu_s() for node in nodes]
         try:
-            cycles, seconds = self._replay.run(nodes[0], plan, self._results.seconds, cycles=1)
+            return self._replay.run(nodes, plan, self._results.seconds, cycles=1)
         except BenchError:
             # Only an election excuses a failure. Otherwise, a second attempt could hide an occasional BUSY.
             if not may_repeat or system.processes()[0] is nodes[0]:
                 raise
             self._prepare(system, plan)
             return self._run_load(system, plan, may_repeat=False)
-        cpu_s = [round(node.cpu_s() - start, 3) for node, start in zip(nodes, before, strict=True)]
-        return Run(cycles, seconds, cpu_s)
 
     def _run_program(self, label: str, program: Program) -> Run:
         leader = self._systems[label].processes()[0]
