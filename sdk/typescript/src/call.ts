@@ -53,8 +53,8 @@ export class Call {
     };
     const request: Request = {
       isUrgent,
-      onSend: () => {
-        sentAt = now();
+      onSend: (time) => {
+        sentAt = time;
         this.firstSentAt = Math.min(this.firstSentAt, sentAt);
         this.#executions++;
         return command();
@@ -85,14 +85,14 @@ export class Call {
   async next(timeoutMs: number): Promise<Outcome | undefined> {
     if (this.#ended.length === 0) {
       let timer: NodeJS.Timeout | undefined;
-      const woken = new Promise<void>((resolve) => {
+      const woken = this.interrupt.promise<void>((resolve) => {
         this.#wake = resolve;
         // If the event loop was blocked, the reply may be in the socket. Immediates run after it is read.
         if (timeoutMs < Infinity) timer = setTimeout(() => setImmediate(resolve), Math.ceil(timeoutMs));
         if (!this.keepsAlive) timer?.unref();
       });
       try {
-        await this.interrupt.race(woken);
+        await woken;
       } finally {
         clearTimeout(timer);
       }
@@ -110,8 +110,10 @@ export class Call {
 
   /** Withdraw the copies that have not been sent yet. A reply to another can still be used later. */
   withdraw(): void {
-    for (const [channel, request] of this.#outstanding) channel.withdraw(request);
-    this.#outstanding.clear();
+    for (const [channel, request] of this.#outstanding) {
+      channel.withdraw(request);
+      this.#outstanding.delete(channel); // `clear` is slow even on an empty map
+    }
   }
 }
 

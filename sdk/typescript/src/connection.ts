@@ -16,8 +16,8 @@ const CLOSED = new Error("the connection was closed");
 export interface Request {
   /** Whether it bypasses the window. */
   readonly isUrgent: boolean;
-  /** Called when it is about to be written. */
-  onSend(): Command;
+  /** Called with the current time when it is about to be written. */
+  onSend(time: number): Command;
   /** The reply may be a ServerError. */
   onReply(reply: unknown): void;
   /** The connection has ended. If the command was sent, it may have been executed. */
@@ -114,7 +114,7 @@ export class Connection implements Channel {
 
   /** A node that is still working through earlier commands is busy, not hung, so any data resets this. */
   get silenceMs(): number {
-    return Math.max(now() - Math.max(this.#busySince, this.lastDataAt), 0);
+    return this.#busySince === Infinity ? 0 : now() - Math.max(this.#busySince, this.lastDataAt);
   }
 
   get isIdle(): boolean {
@@ -197,8 +197,9 @@ export class Connection implements Channel {
     // Concurrent tasks share one write, which saves system calls here and on the server.
     // Fake timers replace process.nextTick and queueMicrotask, but not promises.
     if (!this.#output) void Promise.resolve().then(() => this.#flush());
-    this.#output += encode(request.onSend());
-    this.#pending.push({ request, sentAt: now() });
+    const sentAt = now();
+    this.#output += encode(request.onSend(sentAt));
+    this.#pending.push({ request, sentAt });
   }
 
   #flush(): void {

@@ -193,8 +193,9 @@ export class HeldLock implements Lock {
   }
 
   #checkDeadline(): void {
-    if (now() >= this.#deadline) this.#expire();
-    else if (now() >= this.#holdUntil) this.#exceedMaxHold();
+    const time = now();
+    if (time >= this.#deadline) this.#expire();
+    else if (time >= this.#holdUntil) this.#exceedMaxHold();
   }
 
   /** The work may still be running, so the lock is left to expire. */

@@ -149,7 +149,7 @@ export class Nodes {
     let silent: WeakSet<Channel> | undefined;
     try {
       for (let pauseUntil = 0; ;) {
-        const connection = now() < pauseUntil ? undefined : this.shared();
+        const connection = pauseUntil && now() < pauseUntil ? undefined : this.shared();
         if (connection) call.send(connection, () => command, limits.isUrgent);
         const outcome = await call.next(
           connection ? this.#patienceLeftMs(connection, limits) : pauseUntil - now(),

@@ -21,14 +21,16 @@ export function field(reply: unknown, name: string): unknown {
 }
 
 const INCOMPLETE = Symbol("incomplete");
+const NON_ASCII = /[\x80-\xff]/;
 
 export class Decoder {
-  #input: Buffer = Buffer.alloc(0);
+  /** One character per byte. Converting each line of a Buffer instead takes three times as long. */
+  #input = "";
   #offset = 0;
 
   /** Return the messages that `chunk` completes. Throws if the input is not RESP3. */
   feed(chunk: Buffer): unknown[] {
-    this.#input = this.#input.length ? Buffer.concat([this.#input, chunk]) : chunk;
+    this.#input += chunk.toString("latin1");
     const messages = [];
     let consumed = 0;
     try {
@@ -38,25 +40,25 @@ export class Decoder {
     } catch (error) {
       if (error !== INCOMPLETE) throw error;
     }
-    this.#input = this.#input.subarray(consumed);
+    this.#input = this.#input.slice(consumed);
     return messages;
   }
 
   #value(): unknown {
-    const line = this.#readUntil(this.#input.indexOf(0x0d, this.#offset));
+    const line = this.#readUntil(this.#input.indexOf("\r", this.#offset));
     const rest = line.slice(1);
     switch (line[0]) {
       case "+":
-        return rest;
+        return fromUtf8(rest);
       case "-":
-        return new ServerError(rest);
+        return new ServerError(fromUtf8(rest));
       case ":": // fencing tokens are below 2^53, so they are exact
       case ",":
         return Number(rest);
       case "_":
         return null;
       case "$":
-        return this.#readUntil(this.#offset + size(rest));
+        return fromUtf8(this.#readUntil(this.#offset + size(rest)));
       case "*":
         return this.#items(size(rest));
       case ">":
@@ -67,7 +69,7 @@ export class Decoder {
         return map;
       }
       default:
-        throw new Error(`invalid RESP3 reply ${JSON.stringify(line.slice(0, 40))}`);
+        throw new Error(`invalid RESP3 reply ${JSON.stringify(fromUtf8(line).slice(0, 40))}`);
     }
   }
 
@@ -78,10 +80,15 @@ export class Decoder {
   /** Consume the text before `end`, and the CRLF that follows it. */
   #readUntil(end: number): string {
     if (end < 0 || end + 2 > this.#input.length) throw INCOMPLETE;
-    const text = this.#input.toString("utf8", this.#offset, end);
+    const text = this.#input.slice(this.#offset, end);
     this.#offset = end + 2;
     return text;
   }
+}
+
+/** Decode a slice of the input, which has one character per byte. */
+function fromUtf8(bytes: string): string {
+  return NON_ASCII.test(bytes) ? Buffer.from(bytes, "latin1").toString() : bytes;
 }
 
 function size(text: string): number {

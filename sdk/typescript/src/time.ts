@@ -60,13 +60,18 @@ export class Interrupt {
     if (this.#isTriggered) throw this.#reason;
   }
 
-  /** Settle like `promise`, unless the interrupt comes first. */
-  race<T>(promise: Promise<T>): Promise<T> {
+  /** Like `new Promise(executor)`, but the interrupt rejects the promise. */
+  promise<T>(executor: (resolve: (value: T) => void, reject: (reason: unknown) => void) => void): Promise<T> {
     return new Promise((resolve, reject) => {
-      promise.then(resolve, reject);
+      executor(resolve, reject);
       this.#reject = reject;
       this.throwIfTriggered();
     });
+  }
+
+  /** Settle like `promise`, unless the interrupt comes first. */
+  race<T>(promise: Promise<T>): Promise<T> {
+    return this.promise((resolve, reject) => promise.then(resolve, reject));
   }
 
   async sleep(delayMs: number, { keepsAlive = true } = {}): Promise<void> {

@@ -28,8 +28,8 @@ export class Watcher {
   readonly #nodes: Nodes;
   /** The held locks, each with the time of its grant. */
   readonly #locks = new Map<HeldLock, number>();
-  /** The locks whose owners `#connection` watches. */
-  readonly #watched = new Map<string, HeldLock>();
+  /** The locks whose owners `#connection` watches. A map by owner would hash a long string for every release. */
+  readonly #watched = new Set<HeldLock>();
   /** The watched locks that have not been checked yet. */
   readonly #unchecked = new Set<HeldLock>();
   /** The owners that `#connection` still watches, although their locks have ended. */
@@ -57,7 +57,7 @@ export class Watcher {
   delete(lock: HeldLock): void {
     this.#locks.delete(lock);
     this.#unchecked.delete(lock);
-    if (this.#watched.delete(lock.owner)) this.#ended.push(lock.owner);
+    if (this.#watched.delete(lock)) this.#ended.push(lock.owner);
   }
 
   /** Return whether every renewal can wait for the writes in flight, and then for one read. */
@@ -96,7 +96,7 @@ export class Watcher {
     let count = 0;
     for (const lock of this.#locks.keys()) {
       if (++count > OWNERS_MAX) break;
-      if (!this.#watched.has(lock.owner)) lock.renewIfOlderThan(POLL_INTERVAL_MS);
+      if (!this.#watched.has(lock)) lock.renewIfOlderThan(POLL_INTERVAL_MS);
     }
   }
 
@@ -107,8 +107,8 @@ export class Watcher {
     const added: string[] = [];
     for (const [lock, grantedAt] of this.#locks) {
       if (this.#watched.size >= OWNERS_MAX || now() - grantedAt < INTERVAL_MS) break;
-      if (this.#watched.has(lock.owner)) continue;
-      this.#watched.set(lock.owner, lock);
+      if (this.#watched.has(lock)) continue;
+      this.#watched.add(lock);
       this.#unchecked.add(lock);
       added.push(lock.owner);
     }
@@ -137,7 +137,7 @@ export class Watcher {
   }
 
   #receive([kind, event, _database, _name, owner, token, reason]: unknown[]): void {
-    const lock = this.#watched.get(`${owner}`);
+    const lock = this.#watched.values().find((each) => each.owner === owner);
     if (kind !== "lock" || !lock || lock.token !== token) return;
     lock.lose(new Error(`the server reported it as ${event}${reason ? ` (${reason})` : ""}`));
   }

@@ -24,6 +24,12 @@ test("decoder returns the same messages wherever the input is split", () => {
   }
 });
 
+test("decoder reads every kind of text as UTF-8", () => {
+  const input = Buffer.from("+é\r\n-ERR ü\r\n%1\r\n$2\r\nß\r\n$4\r\n🔒\r\n");
+  assert.deepEqual(new Decoder().feed(input), ["é", new ServerError("ERR ü"), { ß: "🔒" }]);
+  assert.deepEqual(new Decoder().feed(Buffer.from("$2\r\na\xff\r\n", "latin1")), ["a\ufffd"]);
+});
+
 test("decoder rejects input that is not RESP3", () => {
   for (const input of ["HTTP/1.1 400 Bad Request\r\n", "$-7\r\n", "*x\r\n"]) {
     assert.throws(() => new Decoder().feed(Buffer.from(input)), /invalid RESP3/);
