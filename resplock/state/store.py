@@ -223,6 +223,8 @@ class Store:
         """Steps for element changes that have not yet been charged to the script or transaction."""
         self.undo: UndoLog | None = None
         """The undo log of the running script or transaction; None for all other commands."""
+        self.spare_undo: UndoLog | None = None
+        """The last undo log, which the next script or transaction reuses."""
         self.events: list[LockEvent | PublishedMessage] = []
         self.pending_end_events = 0
         """The number of holds that ended together and whose events have not been emitted yet."""

@@ -5,19 +5,19 @@ Pure and deterministic: all replicas roll back the same changes and end in the s
 An `UndoLog` is opened for each transaction, for each script that needs the interpreter, and at the memory
 limit (`oom`). While it is open, the previous value of every modified record is saved. Other commands bypass
 it and have no overhead. Updates to mean hold times and cached REQUEST replies are hard to reverse and rarely
-read in the meantime, so they are buffered and applied at the end.
+read in the meantime, so they are buffered and applied at the end. A closed log is empty, and is reused.
 
 Invariant: after `roll_back`, the state is identical to the state at the savepoint, including the order of
 elements. The only exception is that newly cached scripts stay cached.
 """
 
 from collections.abc import Callable, Iterable
-from typing import TYPE_CHECKING, override
+from typing import TYPE_CHECKING, final, override
 
 from resplock.operations import Answer
 from resplock.state.components.backoff import MeanHoldTimes
 from resplock.state.components.collections import CollectionUndoLog
-from resplock.state.components.records import CachedReply, Lock, QueueEntry
+from resplock.state.components.records import CachedReply, Lock, QueueEntry, TotalsRecord
 from resplock.state.components.reply_cache import ReplyCache
 from resplock.state.components.script_clock import ScriptClock
 from resplock.state.containers.slotmap import SlotMap
@@ -57,6 +57,13 @@ class BufferedHoldTimes(MeanHoldTimes):
     @override
     def observe(self, name: LockName, held_ms: int) -> None:
         self.observed.append((name, held_ms))
+
+    def flush(self) -> None:
+        """Move the buffered samples to the underlying means, in order."""
+        if self.observed:
+            for name, held_ms in self.observed:
+                self.inner.observe(name, held_ms)
+            self.observed.clear()
 
 
 type _RequestKey = tuple[bytes, bytes, LockName]
@@ -157,7 +164,9 @@ class BufferedReplyCache(ReplyCache):
         return self.inner.growth_bytes(self.buffered.values())
 
     def flush(self) -> None:
-        """Write the buffered replies to the underlying cache, in order."""
+        """Move the buffered replies to the underlying cache, in order."""
+        if not self._first_keys and not self.overwritten:
+            return
         for each in self.buffered.values():
             self.inner.add(
                 each.owner,
@@ -169,8 +178,12 @@ class BufferedReplyCache(ReplyCache):
                 index=each.index,
                 timestamp_ms=each.deadline_ms,  # `add` has stored the timestamp in this field
             )
+        self.buffered.clear()
+        self._first_keys.clear()
+        self.overwritten.clear()
 
 
+@final
 class Savepoint:
     """A rollback target: the state's scalar values, and the length of each undo list at that time."""
 
@@ -201,7 +214,7 @@ class Savepoint:
     def __init__(self, store: Store, undo: UndoLog, *, is_outermost: bool) -> None:
         self.is_outermost = is_outermost
         self.used_bytes: int = store.memory.used_bytes
-        self.totals = store.totals.to_record()
+        self.totals = store.totals.values()
         self.last_version = store.last_version
         self.last_change_number = store.last_change_number
         self.script_clock: ScriptClock | None = store.script_clock
@@ -222,6 +235,7 @@ class Savepoint:
         self.has_flushed_scripts = undo.flushed_scripts is not None
 
 
+@final
 class UndoLog:
     """The undo log. At most one is open at a time; a script inside a transaction shares the open log."""
 
@@ -256,6 +270,24 @@ class UndoLog:
         self.journal_records: list[Callable[[], None]] = []
         """The journal's deferred calls, which run once the changes can no longer be rolled back."""
 
+    def wraps(self, store: Store) -> bool:
+        """Return whether this closed log was created for the store's current components."""
+        return (
+            self.locks.inner is store.locks
+            and self.hold_times.inner is store.hold_times
+            and self.reply_cache.inner is store.reply_cache
+        )
+
+    def clear(self) -> None:
+        """Discard the undo records, because the changes are final. The buffers must have been flushed."""
+        self.locks.before.clear()
+        self.collections.clear()
+        self.in_transaction = self.has_large_value = False
+        self.waiters.clear()
+        self.change_numbers.clear()
+        self.flushed_scripts = None
+        self.journal_records.clear()
+
 
 def create_savepoint(store: Store) -> Savepoint:
     """Start recording changes, and return a savepoint for `roll_back` and `release_savepoint`.
@@ -264,7 +296,10 @@ def create_savepoint(store: Store) -> Savepoint:
     """
     undo, is_outermost = store.undo, store.undo is None
     if undo is None:
-        undo = store.undo = UndoLog(store)
+        undo = store.spare_undo
+        if undo is None or not undo.wraps(store):
+            undo = store.spare_undo = UndoLog(store)
+        store.undo = undo
         store.locks, store.hold_times, store.reply_cache = (
             undo.locks,
             undo.hold_times,
@@ -286,12 +321,11 @@ def release_savepoint(store: Store, savepoint: Savepoint) -> None:
         undo.reply_cache.inner,
     )
     store.collections.undo_log = None
-    undo.collections.clear()
-    for name, held_ms in undo.hold_times.observed:
-        store.hold_times.observe(name, held_ms)
+    undo.hold_times.flush()
     undo.reply_cache.flush()
     if undo.journal_records and store.journal is not None:
         store.journal.commit(undo.journal_records)
+    undo.clear()
 
 
 def roll_back(store: Store, savepoint: Savepoint) -> None:
@@ -321,7 +355,7 @@ def roll_back(store: Store, savepoint: Savepoint) -> None:
         store.scripts.undo_clear(*undo.flushed_scripts)
         undo.flushed_scripts = None
     store.libraries = savepoint.libraries
-    store.totals.restore(savepoint.totals)
+    store.totals.restore(TotalsRecord(*savepoint.totals))
     store.last_version, store.last_change_number = (
         savepoint.last_version,
         savepoint.last_change_number,

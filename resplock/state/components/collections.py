@@ -16,7 +16,7 @@ Invariants:
 """
 
 from collections.abc import Callable, Iterator, Sequence
-from typing import Final
+from typing import Final, final
 
 from resplock import limits
 from resplock.errors import CommandError
@@ -106,14 +106,17 @@ _NO_SCORES: Final[SortedList[tuple[float, bytes]]] = SortedList([])
 """Shared by all collections that are not sorted sets, and never modified."""
 
 
+@final
 class CollectionUndoLog:
     """The undo log for collections; see `resplock.state.undo`."""
 
-    __slots__ = ("elements", "items", "keys", "sizes", "steps")
+    __slots__ = ("charged", "elements", "items", "keys", "sizes", "steps")
 
     def __init__(self) -> None:
         self.steps = 0
         """Steps to charge to the script, because undoing a removal has to reorder all elements."""
+        self.charged: set[Collection] = set()
+        """The collections for which `steps` were charged. Each is charged only once."""
         self.keys: list[tuple[LockName, Collection | None]] = []
         """Added or removed keys, each with its previous collection, or None."""
         self.elements: list[tuple[Collection, bytes, Element | None]] = []
@@ -125,9 +128,12 @@ class CollectionUndoLog:
 
     def clear(self) -> None:
         """Discard the undo records, because the changes are final."""
+        self.steps = 0
+        self.charged.clear()
         self.keys.clear()
         self.elements.clear()
         self.items.clear()
+        self.sizes.clear()
 
 
 class Collection:
@@ -143,7 +149,6 @@ class Collection:
         "elements",
         "generation",
         "mode",
-        "removal_charged_to",
         "size_bytes",
         "undo_log",
     )
@@ -168,9 +173,7 @@ class Collection:
         self.generation = 0
         """The copy-on-write generation: the count of `Collections.freeze` calls when this was stored."""
         self.undo_log: CollectionUndoLog | None = None
-        """The undo log that records changes, or None."""
-        self.removal_charged_to: CollectionUndoLog | None = None
-        """The last undo log that was charged for a removal, so that each log is charged only once."""
+        """The undo log that records changes, or None. Valid only after `Collections.writable`."""
         self._order: SortedList[bytes] | None = None
         """The index behind `names`. It always exists above limits.ELEMENTS_MAX elements. Below that, it is
         local to this node, and no result depends on whether it exists.
@@ -395,8 +398,8 @@ class Collection:
 
     def _charge_removal(self, changes: CollectionUndoLog) -> None:
         """Charge the script in advance, once per undo log, for the rebuild that undoing a removal takes."""
-        if self.removal_charged_to is not changes:
-            self.removal_charged_to = changes
+        if self not in changes.charged:
+            changes.charged.add(self)
             rebuilt = min(len(self.elements), limits.ELEMENTS_MAX)
             changes.steps += rebuilt // limits.SCRIPT_SEARCHED_PER_STEP
 

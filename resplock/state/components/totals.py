@@ -1,7 +1,7 @@
 """`Totals`: the cumulative counters of the state machine.
 
 Pure and replicated. Every command updates a counter, and the compiled build updates a field of a plain class
-much faster than one of a msgspec struct. Snapshots and savepoints store a `TotalsRecord`.
+much faster than one of a msgspec struct. Snapshots store a `TotalsRecord`.
 """
 
 from typing import final
@@ -29,7 +29,11 @@ class Totals:
 
     def to_record(self) -> TotalsRecord:
         """Return the current values."""
-        return TotalsRecord(
+        return TotalsRecord(*self.values())
+
+    def values(self) -> tuple[int, int, int, int, int, int, int]:
+        """Return the fields of `to_record`. The compiled build allocates nothing for them."""
+        return (
             self.acquisitions,
             self.refusals,
             self.releases,
