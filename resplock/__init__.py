@@ -20,8 +20,8 @@ gets its reply, and carries an increasing fencing token. The packages, from the 
     keys/         glob matching, key patterns and the masking of values        pure
     system/       the installed build, standard streams and text files         I/O
 
-All packages share types.py, errors.py, levels.py and limits/. compiled.py selects the compiled (mypyc) or the
-pure-Python build. Each package's `__init__.py` lists its modules.
+All packages share types.py, errors.py, integers.py, levels.py and limits/. compiled.py selects the compiled
+(mypyc) or the pure-Python build. Each package's `__init__.py` lists its modules.
 
 The path of a LOCK.ACQUIRE on the leader:
 

@@ -8,11 +8,11 @@ Sources: https://redis.io/docs/latest/commands; `DELIFEQ` is from Valkey, `DELEX
 import re
 from collections.abc import Callable
 from decimal import ROUND_HALF_EVEN, Context, Decimal, DecimalException
-from functools import lru_cache
-from typing import Final
+from typing import Final, final
 
 from resplock import operations as ops
 from resplock.errors import CommandError, LimitExceeded
+from resplock.integers import fits_int64, parse_small_integer
 from resplock.limits import DATABASES, EXPIRY_MS_MAX, INTEGER_MAX, KEY_BYTES_MAX
 from resplock.operations import Del, SetString
 from resplock.redis.rdb_values import decode_value
@@ -21,13 +21,16 @@ from resplock.types import DB_PREFIXES, LockName
 type Parse = Callable[[list[bytes], int], ops.Operation | ops.Query]
 
 
+@final
 class Grammar:
     """A command's arity and argument parser. As in Redis, arity counts the name, and -N means at least N."""
 
-    __slots__ = ("_parse", "arity", "name")
+    __slots__ = ("_parse", "arity", "name", "word")
 
     def __init__(self, name: str, arity: int, parse: Parse) -> None:
         self.name = name
+        self.word = name.encode()
+        """The name as the first word of a command."""
         self.arity = arity
         self._parse = parse
 
@@ -44,12 +47,12 @@ class Grammar:
 
 def parse_int64(raw: bytes) -> int:
     """Parse a 64-bit integer like Redis's string2ll: no plus sign, whitespace or leading zeros."""
-    if len(raw) <= _SMALL_DIGITS_MAX and raw.isdigit() and raw[0] != _ZERO:
-        return int(raw)  # the usual case needs no comparison of large integers, which is slow
+    if (small := parse_small_integer(raw)) is not None:
+        return small
     digits = raw.removeprefix(b"-")
-    if len(raw) <= _INTEGER_BYTES_MAX and digits.isdigit() and (digits[0] != _ZERO or raw == b"0"):
+    if len(raw) <= _INTEGER_BYTES_MAX and digits.isdigit() and digits[0] != _ZERO:
         number = int(raw)
-        if -INTEGER_MAX - 1 <= number <= INTEGER_MAX:
+        if fits_int64(number):
             return number
     raise CommandError("value is not an integer or out of range")
 
@@ -68,8 +71,6 @@ def parse_int64_at_least(raw: bytes, minimum: int, error: str = "") -> int:
 
 
 _INTEGER_BYTES_MAX: Final = 20
-_SMALL_DIGITS_MAX: Final = 18
-"""Any number with this many digits fits in 64 bits."""
 _ZERO: Final = ord("0")
 
 
@@ -109,7 +110,7 @@ def parse_key(key: bytes, db: int) -> LockName:
 
 
 def _parse_keys(argv: list[bytes], db: int) -> tuple[LockName, ...]:
-    return tuple([parse_key(key, db) for key in argv[1:]])
+    return tuple(parse_key(key, db) for key in argv[1:])
 
 
 def _printable(word: bytes) -> str:
@@ -128,104 +129,92 @@ def syntax_error() -> CommandError:
     return CommandError("syntax error")
 
 
-def _invalid_expiry(argv: list[bytes]) -> CommandError:
-    command = argv[0].decode("latin-1").lower()
-    return CommandError(f"invalid expire time in '{command}' command")
+def _invalid_expiry(command: bytes) -> CommandError:
+    return CommandError(f"invalid expire time in '{command.decode('latin-1').lower()}' command")
 
 
 # --- SET and its variants ------------------------------------------------------------------------
 
-_MS_BY_UNIT: Final = {b"EX": 1000, b"PX": 1, b"EXAT": 1000, b"PXAT": 1}
 
-
+@final
 class _SetOptions:
     """The parsed options of SET or GETEX. Options may come in any order and may be repeated."""
 
-    __slots__ = ("amount", "expiry_option", "flags")
+    __slots__ = ("amount", "condition", "expiry_option", "gives_old")
 
-    def __init__(self, words: list[bytes], allowed: frozenset[bytes]) -> None:
-        """Parse the options, or raise a syntax error. The expiry amount is validated later, by `expiry`.
-
-        allowed: the accepted options that take no argument.
-        """
+    def __init__(self, words: list[bytes], *, is_set: bool) -> None:
+        """Parse the options, or raise a syntax error. The expiry amount is validated later, by `expiry`."""
         self.expiry_option = b""  # EX, PX, EXAT, PXAT, KEEPTTL or PERSIST
         self.amount = b""
-        self.flags: set[bytes] = set()
-        remaining = iter(words)
-        for word in remaining:
-            option = word.upper()
-            if option in _MS_BY_UNIT or (option in _EXPIRY_FLAGS and option in allowed):
-                amount = next(remaining, None) if option in _MS_BY_UNIT else b""
-                if amount is None or self.expiry_option not in (b"", option):
-                    raise syntax_error()
-                self.expiry_option, self.amount = option, amount
-            elif option in allowed:
-                self.flags.add(option)
+        self.condition = ""  # NX or XX
+        self.gives_old = False
+        at = 0
+        while at < len(words):
+            option = words[at].upper()
+            at += 1
+            if is_set and option == b"NX" and self.condition != "XX":
+                self.condition = "NX"
+            elif option in (b"PX", b"EX", b"PXAT", b"EXAT") and at < len(words):
+                self._choose_expiry(option)
+                self.amount = words[at]
+                at += 1
+            elif option == (b"KEEPTTL" if is_set else b"PERSIST"):
+                self._choose_expiry(option)
+            elif is_set and option == b"XX" and self.condition != "NX":
+                self.condition = "XX"
+            elif is_set and option == b"GET":
+                self.gives_old = True
             else:
                 raise syntax_error()
-        if self.flags >= _BOTH_CONDITIONS:
+
+    def _choose_expiry(self, option: bytes) -> None:
+        if self.expiry_option not in (b"", option):
             raise syntax_error()
+        self.expiry_option = option
 
-    def expiry(self, argv: list[bytes]) -> tuple[int, int]:
+    def expiry(self, command: bytes) -> tuple[int, int]:
         """Return the operation's (`ttl_ms`, `at_ms`), or (0, 0) for no expiry."""
-        if not self.expiry_option or self.expiry_option in _EXPIRY_FLAGS:
-            return (ops.KEEP_TTL if self.expiry_option == b"KEEPTTL" else 0), 0
-        ms = _parse_expiry_ms(argv, self.amount, _MS_BY_UNIT[self.expiry_option])
-        return (0, ms) if self.expiry_option.endswith(b"AT") else (ms, 0)
+        option = self.expiry_option
+        if option in (b"", b"KEEPTTL", b"PERSIST"):
+            return (ops.KEEP_TTL if option == b"KEEPTTL" else 0), 0
+        ms = _parse_expiry_ms(command, self.amount, 1 if option.startswith(b"PX") else 1000)
+        return (0, ms) if option.endswith(b"AT") else (ms, 0)
 
 
-_EXPIRY_FLAGS: Final = frozenset({b"KEEPTTL", b"PERSIST"})
-_BOTH_CONDITIONS: Final = {b"NX", b"XX"}
-_SET_FLAGS: Final = frozenset({b"NX", b"XX", b"GET", b"KEEPTTL"})
-_GETEX_FLAGS: Final = frozenset({b"PERSIST"})
-
-
-def _parse_expiry_ms(argv: list[bytes], amount: bytes, unit_ms: int) -> int:
+def _parse_expiry_ms(command: bytes, amount: bytes, unit_ms: int) -> int:
     ms = parse_int64(amount) * unit_ms
-    if not 0 < ms <= EXPIRY_MS_MAX:
-        raise _invalid_expiry(argv)
+    if ms <= 0 or (ms.bit_length() > _VALID_MS_BITS and ms > EXPIRY_MS_MAX):
+        raise _invalid_expiry(command)
     return ms
+
+
+_VALID_MS_BITS: Final = 62
+"""A time with this many bits is within every limit, and needs no slow comparison of large integers."""
 
 
 def _set(argv: list[bytes], db: int) -> SetString | ops.SetIf:
     name, value = parse_key(argv[1], db), argv[2]
     if len(argv) == 3:
         return SetString(name, value)
-    # `__wrapped__` bypasses the cache, so that long option lists are not kept in it.
-    parse_options = _set_options if len(argv) <= _CACHED_ARGUMENTS_MAX else _set_options.__wrapped__
     try:
-        ttl_ms, condition, at_ms, gives_old = parse_options(*argv[3:])
+        options = _SetOptions(argv[3:], is_set=True)
+        ttl_ms, at_ms = options.expiry(b"set")
     except CommandError as error:
         return _set_if(name, value, argv[3:], error)
-    return SetString(name, value, ttl_ms, condition, at_ms, gives_old)
+    return SetString(name, value, ttl_ms, options.condition, at_ms, options.gives_old)
 
 
 def _set_if(name: LockName, value: bytes, words: list[bytes], error: CommandError) -> ops.SetIf:
     """Parse a SET with IFEQ or IFNE. If it has neither, raise `error`, the failure to parse a plain SET."""
     for position, word in enumerate(words[:-1]):
         if (comparison := word.upper()) in (b"IFEQ", b"IFNE"):
-            others = words[:position] + words[position + 2 :]
-            ttl_ms, condition, at_ms, gives_old = _set_options.__wrapped__(*others)
-            if condition:
+            options = _SetOptions(words[:position] + words[position + 2 :], is_set=True)
+            ttl_ms, at_ms = options.expiry(b"set")
+            if options.condition:
                 raise syntax_error()
-            is_equal = comparison == b"IFEQ"
-            return ops.SetIf(name, value, words[position + 1], is_equal, ttl_ms, at_ms, gives_old)
+            expected, is_equal = words[position + 1], comparison == b"IFEQ"
+            return ops.SetIf(name, value, expected, is_equal, ttl_ms, at_ms, options.gives_old)
     raise error
-
-
-_CACHED_ARGUMENTS_MAX: Final = 8
-
-
-@lru_cache(maxsize=512)
-def _set_options(*words: bytes) -> tuple[int, str, int, bool]:
-    """Parse the options of SET into (`ttl_ms`, `condition`, `at_ms`, `gives_old`).
-
-    Cached, because clients repeat the same options.
-    """
-    options = _SetOptions(list(words), _SET_FLAGS)
-    ttl_ms, at_ms = options.expiry([b"set"])
-    condition = "NX" if b"NX" in options.flags else "XX" if b"XX" in options.flags else ""
-    return ttl_ms, condition, at_ms, b"GET" in options.flags
 
 
 def _setnx(argv: list[bytes], db: int) -> SetString:
@@ -233,11 +222,11 @@ def _setnx(argv: list[bytes], db: int) -> SetString:
 
 
 def _setex(argv: list[bytes], db: int) -> SetString:
-    return SetString(parse_key(argv[1], db), argv[3], _parse_expiry_ms(argv, argv[2], 1000))
+    return SetString(parse_key(argv[1], db), argv[3], _parse_expiry_ms(argv[0], argv[2], 1000))
 
 
 def _psetex(argv: list[bytes], db: int) -> SetString:
-    return SetString(parse_key(argv[1], db), argv[3], _parse_expiry_ms(argv, argv[2], 1))
+    return SetString(parse_key(argv[1], db), argv[3], _parse_expiry_ms(argv[0], argv[2], 1))
 
 
 def _getset(argv: list[bytes], db: int) -> SetString:
@@ -250,11 +239,11 @@ def _getdel(argv: list[bytes], db: int) -> ops.GetDel:
 
 def _getex(argv: list[bytes], db: int) -> ops.GetEx:
     """Parse GETEX. As in Redis, an invalid expiry is an error only if the key exists."""
-    name, options = parse_key(argv[1], db), _SetOptions(argv[2:], _GETEX_FLAGS)
+    name, options = parse_key(argv[1], db), _SetOptions(argv[2:], is_set=False)
     if not options.expiry_option:
         return ops.GetEx(name)
     try:
-        return ops.GetEx(name, *options.expiry(argv))
+        return ops.GetEx(name, *options.expiry(argv[0]))
     except CommandError as error:
         return ops.GetEx(name, error=error.text)
 
@@ -415,9 +404,11 @@ def _expire(unit_ms: int, is_unix: bool) -> Parse:
         name = parse_key(argv[1], db)
         conditions = _parse_conditions(argv[3:]) if len(argv) > 3 else ()
         ms = parse_int64(argv[2]) * unit_ms
-        if not -INTEGER_MAX - 1 <= ms <= (INTEGER_MAX if is_unix else EXPIRY_MS_MAX):
-            raise _invalid_expiry(argv)
-        return ops.Expire(name, max(ms, -INTEGER_MAX), is_unix, conditions)
+        if ms.bit_length() > _VALID_MS_BITS:
+            if not -INTEGER_MAX - 1 <= ms <= (INTEGER_MAX if is_unix else EXPIRY_MS_MAX):
+                raise _invalid_expiry(argv[0])
+            ms = max(ms, -INTEGER_MAX)
+        return ops.Expire(name, ms, is_unix, conditions)
 
     return parse
 
