@@ -10,6 +10,7 @@ from resplock.script.run import Run
 from resplock.script.values import Table, Value, to_integer, to_number, to_text, type_name
 
 type Arguments = list[Value]
+"""The arguments of a call. The list belongs to the callee, which may modify or return it."""
 
 
 def optional_argument(arguments: Arguments, index: int) -> Value:

@@ -8,18 +8,16 @@ Invariant: a newer dialect compiles every script that an older one does, to the 
 fingerprint that selects the same native script.
 """
 
-from collections.abc import Callable
 from typing import Final, NamedTuple
 
 from resplock import limits
-from resplock.script.values import format_17_digits, format_shortest
 
 
 class Dialect(NamedTuple):
     """The script behavior that depends on the feature level."""
 
-    number_to_argument: Callable[[float], bytes]
-    """Formats a number as an argument of `redis.call`."""
+    passes_shortest_numbers: bool
+    """Whether `redis.call` formats a number with `format_shortest`, instead of `format_17_digits`."""
     has_server_alias: bool
     """Whether `server` is an alias of `redis`, as in Valkey."""
     allows_quotes: bool
@@ -50,14 +48,18 @@ class Dialect(NamedTuple):
 
 
 RELEASE_0_1: Final = Dialect(
-    format_17_digits,
+    passes_shortest_numbers=False,
     has_server_alias=False,
     allows_quotes=False,
     checks_flags=False,
     has_struct=False,
 )
 RELEASE_0_3: Final = Dialect(
-    format_shortest, has_server_alias=True, allows_quotes=True, checks_flags=True, has_struct=True
+    passes_shortest_numbers=True,
+    has_server_alias=True,
+    allows_quotes=True,
+    checks_flags=True,
+    has_struct=True,
 )
 RELEASE_0_6: Final = RELEASE_0_3._replace(
     is_extended=True,

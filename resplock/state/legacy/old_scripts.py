@@ -23,7 +23,7 @@ def eval_script(
     budget = limits.SCRIPT_STEPS_MAX + limits.SCRIPT_KEY_STEPS * len(keys)
     store.script_steps_left -= budget
     try:
-        reply, steps = program.run(keys, list(operation.arguments), context.call, dialect)
+        reply, steps = program.run(keys, operation.arguments, context, dialect)
     finally:
         context.finish()
     store.script_steps_left += budget - steps
@@ -41,9 +41,9 @@ def fcall(
 ) -> Reply:
     """Call a function of a library."""
     context = ScriptContext(store, operation, read_only, index)
-    keys, arguments = [key_of(name) for name in operation.names], list(operation.arguments)
+    keys = [key_of(name) for name in operation.names]
     try:
-        reply, steps = library.call(function, keys, arguments, context.call, dialect)
+        reply, steps = library.call(function, keys, operation.arguments, context, dialect)
     finally:
         context.finish()
     store.script_steps_left -= steps

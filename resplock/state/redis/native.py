@@ -51,9 +51,9 @@ _KEYS_MAX: Final = 3
 """The most keys that a script declares, except for the read lock's."""
 
 
-def is_small_call(operation: Eval) -> bool:
+def is_small_call(arguments: tuple[bytes, ...]) -> bool:
     """Return whether no argument is a large value, which needs the interpreter's checks and its rollback."""
-    for argument in operation.arguments:  # noqa: SIM110 - the compiled build runs a plain loop faster
+    for argument in arguments:  # noqa: SIM110 - the compiled build runs a plain loop faster
         if len(argument) > limits.SCRIPT_STRING_BYTES_MAX:
             return False
     return True

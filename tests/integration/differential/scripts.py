@@ -3,6 +3,7 @@
 import random
 import re
 from collections.abc import Iterator, Sequence
+from typing import override
 
 from resplock.script import CompileError, ErrorReply, Program, Reply, dialects
 from resplock.script.run import Run
@@ -83,22 +84,32 @@ def run(seed: int) -> Iterator[object]:
         yield from _results(text.encode(), dialects.NEWEST)
 
 
+class _Recorder(Store):
+    """Keeps the script's run, and replies to a wrong number of arguments as the server does."""
+
+    started: Run
+
+    @override
+    def start(self, run: Run) -> None:
+        self.started = run
+
+    @override
+    def call(self, argv: list[bytes]) -> Reply:
+        try:
+            return super().call(argv)
+        except TypeError:
+            return ErrorReply(b"ERR Wrong number of args calling Redis command from script")
+
+
 def _results(source: bytes, dialect: dialects.Dialect) -> Iterator[object]:
     try:
         program = Program(source, dialect)
     except CompileError as error:
         yield source, str(error)
         return
-    store, runs = Store(a=b"5"), list[Run]()
-
-    def call(words: list[bytes]) -> Reply:
-        try:
-            return store.call(words)
-        except TypeError:
-            return ErrorReply(b"ERR Wrong number of args calling Redis command from script")
-
-    reply = program.run(KEYS, ARGV, call, dialect, runs.append)
-    [end] = runs
+    store = _Recorder(a=b"5")
+    reply = program.run(KEYS, ARGV, store, dialect)
+    end = store.started
     yield source, reply, store.calls, program.fingerprint, program.tokens
     yield end.steps, end.bytes_left, end.reply_bytes_left, end.frames_left, end.is_exceeded
 

@@ -1,9 +1,11 @@
 """A dict-backed target for `redis.call`, with the few commands that lock scripts use."""
 
-from resplock.script import ErrorReply, Program, Reply, StatusReply
+from typing import override
+
+from resplock.script import ErrorReply, Host, Program, Reply, StatusReply
 
 
-class Store:
+class Store(Host):
     """Strings with TTLs in milliseconds, which never count down. `calls` records every command."""
 
     def __init__(self, **values: bytes) -> None:
@@ -14,12 +16,13 @@ class Store:
     def run(self, source: str, *keys: str, argv: tuple[str, ...] = ()) -> Reply:
         """Run a script, and return its reply."""
         words = [each.encode() for each in argv]
-        return Program(source.encode()).run([key.encode() for key in keys], words, self.call)[0]
+        return Program(source.encode()).run([key.encode() for key in keys], words, self)[0]
 
-    def call(self, words: list[bytes]) -> Reply:
+    @override
+    def call(self, argv: list[bytes]) -> Reply:
         """Execute one command."""
-        self.calls.append(words)
-        name, arguments = words[0].lower().decode(), words[1:]
+        self.calls.append(argv)
+        name, arguments = argv[0].lower().decode(), argv[1:]
         if name == "mget":
             return [self.values.get(key) for key in arguments]
         handler = getattr(self, f"_{name}", None)

@@ -56,7 +56,7 @@ def test_runaway_script_is_stopped_deterministically(source: str, text: str | No
 
 
 def run_counted(source: str) -> tuple[Reply, int]:
-    return Program(source.encode()).run([], [], Store().call)
+    return Program(source.encode()).run([], [], Store())
 
 
 def test_caught_stack_overflow_restores_call_depth() -> None:
@@ -207,7 +207,7 @@ def test_endless_loop_of_costly_operations_stops_within_50_ms_of_cpu(body: str) 
     took_s = []
     for _ in range(3):
         before_s = time.process_time()
-        reply, _ = program.run([], [], Store().call)
+        reply, _ = program.run([], [], Store())
         took_s.append(time.process_time() - before_s)
     assert isinstance(reply, ErrorReply)
     assert b"the script" in reply.text
@@ -225,7 +225,7 @@ def test_each_ipairs_iteration_costs_a_function_call() -> None:
 def test_step_limit_grows_with_number_of_keys() -> None:
     program = Program(b"while true do end")
     for keys in ([], [b"a"], [b"a"] * 1000):
-        reply, steps = program.run(keys, [], Store().call)
+        reply, steps = program.run(keys, [], Store())
         assert steps == limits.SCRIPT_STEPS_MAX + limits.SCRIPT_KEY_STEPS * len(keys)
         assert isinstance(reply, ErrorReply)
         assert b"more than %d steps" % steps in reply.text
@@ -233,6 +233,6 @@ def test_step_limit_grows_with_number_of_keys() -> None:
 
 def test_step_count_is_same_on_every_run() -> None:
     program = Program(b"local n = 0 for i = 1, 100 do n = n + i end return n")
-    runs = [program.run([], [], Store().call) for _ in range(3)]
+    runs = [program.run([], [], Store()) for _ in range(3)]
     assert runs[0] == runs[1] == runs[2]
     assert runs[0][0] == 5050

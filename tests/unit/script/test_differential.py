@@ -6,7 +6,7 @@ Our interpreter sends its `redis.call` commands to the same server, in a separat
 import re
 from collections.abc import Callable, Iterator
 from random import Random
-from typing import Any
+from typing import Any, override
 
 import hiredis
 import pytest
@@ -14,18 +14,17 @@ from hypothesis import assume, given
 from hypothesis import strategies as st
 
 from resplock import limits
-from resplock.script import CompileError, ErrorReply, Program, Reply, StatusReply, dialects
-from resplock.script.values import format_17_digits
+from resplock.script import CompileError, ErrorReply, Host, Program, Reply, StatusReply, dialects
 from tests.framework.redis_process import RedisProcess
 from tests.unit.script import library_calls, lua
 
 KEYS = [b"a", b"b"]
 ARGV = [b"1", b"x", b"-2.5", b"0x10"]
-DIALECT = dialects.NEWEST._replace(number_to_argument=format_17_digits)
+DIALECT = dialects.NEWEST._replace(passes_shortest_numbers=False)
 """The newest dialect, with Redis 7.0's 17-digit numbers."""
 
 
-class Oracle:
+class Oracle(Host):
     """A redis-server, and a connection to each of two databases."""
 
     def __init__(self) -> None:
@@ -45,16 +44,17 @@ class Oracle:
         return _plain(self.ask(0, b"EVAL", source, count, *KEYS, *ARGV))
 
     def ours(self, source: bytes) -> Any:
-        return _plain(Program(source).run(KEYS, ARGV, self.call, DIALECT)[0])
+        return _plain(Program(source).run(KEYS, ARGV, self, DIALECT)[0])
 
-    def call(self, words: list[bytes]) -> Reply:
-        reply = self.ask(1, *words)
+    @override
+    def call(self, argv: list[bytes]) -> Reply:
+        reply = self.ask(1, *argv)
         if isinstance(reply, hiredis.ReplyError):
             text = str(reply).encode()
             if text.startswith(b"ERR wrong number of arguments"):
                 text = b"ERR Wrong number of args calling Redis command from script"
             return ErrorReply(text)
-        return StatusReply(reply) if words[0].lower() == b"set" and reply else reply
+        return StatusReply(reply) if argv[0].lower() == b"set" and reply else reply
 
     def stop(self) -> None:
         for link in self.links:
@@ -147,7 +147,7 @@ def test_generated_library_calls_match_real_redis(
     """Errors are compared verbatim. A call that exceeds the step limit has no counterpart in Redis."""
     for _ in range(10):
         source = f"return {{pcall(function() return {{{generate(rng)}}} end)}}".encode()
-        ours, steps = Program(source).run([], [], oracle.call)
+        ours, steps = Program(source).run([], [], oracle)
         if steps < limits.SCRIPT_STEPS_MAX:
             assert ours == oracle.ask(0, b"EVAL", source, b"0"), source
 

@@ -5,6 +5,7 @@ import sys
 from fractions import Fraction
 from hashlib import sha1
 from random import Random
+from typing import override
 
 import pytest
 from hypothesis import given
@@ -27,7 +28,7 @@ BYTES = b"the script makes more than"
 
 
 def run_counted(source: str, *argv: bytes) -> tuple[Reply, int]:
-    return Program(source.encode()).run([], list(argv), Store().call)
+    return Program(source.encode()).run([], list(argv), Store())
 
 
 @pytest.mark.parametrize(
@@ -91,9 +92,12 @@ def test_pathological_call_hits_limit_and_is_rolled_back(code: str, limit: bytes
     ],
 )
 def test_unbounded_nesting_overflows_lua_stack_before_pythons(code: str) -> None:
-    reply, _ = Program(code.encode()).run(
-        [], [], Store().call, on_start=lambda run: run.set_step_limit(limits.SCRIPT_TOTAL_STEPS_MAX)
-    )
+    class Generous(Store):
+        @override
+        def start(self, run: Run) -> None:
+            run.set_step_limit(limits.SCRIPT_TOTAL_STEPS_MAX)
+
+    reply, _ = Program(code.encode()).run([], [], Generous())
     assert isinstance(reply, ErrorReply)
     assert b"stack overflow" in reply.text
 
@@ -128,7 +132,7 @@ def test_modulo_is_not_fused() -> None:
 
 @given(st.floats(1e-9, 1e9), st.integers(-300, 300), st.sampled_from([1, 2, 4]))
 def test_power_is_correctly_rounded(base: float, numerator: int, denominator: int) -> None:
-    result = power(Run([], [], Store().call, dialects.NEWEST), base, numerator / denominator)
+    result = power(Run([], [], Store(), dialects.NEWEST), base, numerator / denominator)
     exact = Fraction(base) ** numerator
     if result in (0, math.inf):
         assert (

@@ -2,10 +2,11 @@
 
 import gc
 from collections.abc import Iterator
+from typing import override
 
 import pytest
 
-from resplock.script import CompileError, Library, Program
+from resplock.script import CompileError, Host, Library, Program, Reply
 from tests import ROOT
 from tests.release.formats.commands import scripts_in
 from tests.unit.script.store import Store
@@ -24,6 +25,12 @@ LOOPS = {
     "KEYS": "KEYS[2] = {KEYS}",
     "too many steps": "local function f() return f end while true do f() end",
 }
+
+
+class Echo(Host):
+    @override
+    def call(self, argv: list[bytes]) -> Reply:
+        return [argv[0]]
 
 
 @pytest.fixture
@@ -50,7 +57,7 @@ def test_self_referencing_script_leaves_no_garbage_cycles(source: str) -> None:
 def test_no_script_in_test_suite_leaves_garbage_cycles() -> None:
     for source in (*scripts_in(UNIT_TESTS / "script"), *scripts_in(UNIT_TESTS / "state")):
         try:
-            Program(source).run([b"a", b"b"], [b"1", b"2", b"3"], lambda words: words[:1])
+            Program(source).run([b"a", b"b"], [b"1", b"2", b"3"], Echo())
         except CompileError:
             continue
         assert gc.collect() == 0, source
@@ -68,5 +75,5 @@ def test_function_library_leaves_no_garbage_cycles() -> None:
     )
     assert gc.collect() == 0
     for _ in range(2):
-        assert library.call(b"call", [], [b"a"], lambda _: None)[0] == [7, b"a"]
+        assert library.call(b"call", [], [b"a"], Echo())[0] == [7, b"a"]
     assert gc.collect() == 0

@@ -18,7 +18,7 @@ from resplock.resp.access import COMMAND_CATALOG, SCRIPT_CALLABLE_COMMANDS
 from resplock.resp.commands import find
 from resplock.script import dialects
 from resplock.script.errors import BudgetExceeded, BuiltinError
-from resplock.script.run import Run
+from resplock.script.run import Host, Run
 from resplock.server.disk.snapshot_download import SnapshotDownload
 from resplock.server.reporting.latency_events import LatencyEvents
 from resplock.state.components.collections import ELEMENT_BYTES
@@ -166,7 +166,7 @@ def answer_bytes(n: int) -> bool:
 
 
 def new_run() -> Run:
-    return Run([], [], lambda _: None, dialects.NEWEST)
+    return Run([], [], Host(), dialects.NEWEST)
 
 
 def peer_accepts(message: messages.NodeMessage) -> bool:
