@@ -19,6 +19,7 @@ from collections.abc import Callable, Iterator, Sequence
 from typing import Final, final
 
 from resplock import limits
+from resplock.compiled import mypyc_attr
 from resplock.errors import CommandError
 from resplock.operations import CollectionType, Rejected
 from resplock.redis.rdb_values import dump_sorted_set, dump_words
@@ -101,7 +102,8 @@ def size_of(values: ElementValues) -> int:
     )
 
 
-_SORTED_SET: Final = Mode.SORTED_SET  # cached: the enum lookup is slow on the hot path
+_UNTRACKED_MIN: Final = 8
+"""A dict is hidden from the garbage collector at this length. That costs as much as adding three elements."""
 _NO_SCORES: Final[SortedList[tuple[float, bytes]]] = SortedList([])
 """Shared by all collections that are not sorted sets, and never modified."""
 
@@ -136,6 +138,8 @@ class CollectionUndoLog:
         self.sizes.clear()
 
 
+@final
+@mypyc_attr(acyclic=True)  # only an open undo log refers back to it
 class Collection:
     """The contents of one key. A list uses `items`, and all other types use `elements`."""
 
@@ -155,7 +159,7 @@ class Collection:
 
     def __init__(self, mode: Mode) -> None:
         self.mode = mode
-        self.elements: Elements = untracked({})
+        self.elements: Elements = {}
         self._array: list[bytes] = []
         """The items of a list, after `_head` unused positions."""
         self._head = 0
@@ -163,7 +167,7 @@ class Collection:
         limits.ELEMENTS_MAX items, and no result depends on it.
         """
         self.by_score: SortedList[tuple[float, bytes]] = (
-            SortedList([]) if mode is _SORTED_SET else _NO_SCORES
+            SortedList([]) if mode is Mode.SORTED_SET else _NO_SCORES
         )
         """The (score, member) pairs of a sorted set, ascending."""
         self.size_bytes = 0
@@ -281,7 +285,7 @@ class Collection:
             self._array.copy(),
             self._head,
         )
-        if self.mode is _SORTED_SET:
+        if self.mode is Mode.SORTED_SET:
             copy.by_score = self.by_score.copy()
         if self._order is not None:
             copy._order = self._order.copy(_version_in(copy.elements))
@@ -307,23 +311,26 @@ class Collection:
 
     def put(self, name: bytes, element: Element) -> None:
         """Add an element, or replace an existing one, whose fencing token must stay the same."""
-        before = self.elements.get(name)
+        before, value = self.elements.get(name), element.value
         if self.undo_log is not None:
             self.undo_log.elements.append((self, name, before))
         self.elements[name] = element
-        self.size_bytes += _value_bytes(element.value)
+        self.size_bytes += _value_bytes(value)
         if before is None:
             self.size_bytes += len(name) + ELEMENT_BYTES
+            if len(self.elements) == _UNTRACKED_MIN:
+                untracked(self.elements)
             if self._order is not None:
                 self._order.add(name)
             self._index_if_long()
         else:
-            self.size_bytes -= _value_bytes(before.value)
-            if isinstance(before.value, float):
+            replaced = before.value
+            self.size_bytes -= _value_bytes(replaced)
+            if isinstance(replaced, float):
                 # Keep the dict's own copy of the member, which may be large.
-                name = self.by_score.remove((before.value, name))[1]
-        if isinstance(element.value, float):
-            self.by_score.add((element.value, name))
+                name = self.by_score.remove((replaced, name))[1]
+        if isinstance(value, float):
+            self.by_score.add((value, name))
 
     def _index_if_long(self) -> None:
         count = len(self.elements)
@@ -345,9 +352,10 @@ class Collection:
         if self.undo_log is not None:
             self._charge_removal(self.undo_log)
             self.undo_log.elements.append((self, name, element))
-        self.size_bytes -= len(name) + ELEMENT_BYTES + _value_bytes(element.value)
-        if isinstance(element.value, float):
-            self.by_score.remove((element.value, name))
+        value = element.value
+        self.size_bytes -= len(name) + ELEMENT_BYTES + _value_bytes(value)
+        if isinstance(value, float):
+            self.by_score.remove((value, name))
         self._rebuild_if_short()
         return element
 
@@ -375,7 +383,7 @@ class Collection:
         rest = Collection(self.mode)
         if len(scored) < end - start:  # visit only the smaller side
             pairs = sorted([(name, self.elements[name]) for _, name in scored], key=_by_version)
-            rest.elements.update(pairs)
+            rest.elements = untracked(dict(pairs))
             rest._index_if_long()
         else:
             elements = rest.elements = untracked(self.elements.copy())
@@ -451,7 +459,7 @@ class Collection:
         if self._head and (self._head > len(self) or len(self) <= limits.ELEMENTS_MAX):
             del self._array[: self._head]
             self._head = 0
-        self.size_bytes += sum(map(len, items)) - sum(map(len, removed))
+        self.size_bytes += sum(len(each) for each in items) - sum(len(each) for each in removed)
         self.size_bytes += ELEMENT_BYTES * (len(items) - count)
         return removed
 

@@ -7,7 +7,7 @@ import pytest
 
 from resplock.operations import Acquire
 from resplock.state.components.collections import Collection
-from resplock.state.components.records import Mode
+from resplock.state.components.records import Element, Mode
 from resplock.state.containers.untracked import untracked
 from resplock.state.snapshots import TableSnapshot, restore
 from resplock.types import lock_name
@@ -38,6 +38,8 @@ def test_collection_does_not_visit_locks(owners: int, is_restored: bool) -> None
 
 def test_collection_does_not_visit_elements() -> None:
     created = Collection(Mode.HASH)
+    for version in range(10):
+        created.put(b"%d" % version, Element(b"", version, 0))
     restored = Collection.from_contents(Mode.HASH, {}, [])
     for each in (created, restored, created.copy()):
         assert not gc.is_tracked(each.elements)
