@@ -92,19 +92,22 @@ def expire_plain(store: Store, slot: Slot, name: LockName, lock: Lock) -> None:
         store.add_event("expired", name, hold.owner, hold.version)
 
 
-def expire_overdue(store: Store, name: LockName, index: int) -> None:
-    """Process a lock's overdue expiries and timeouts before a command accesses it.
+def expire_overdue(store: Store, name: LockName, index: int) -> Lock | None:
+    """Process a lock's overdue expiries and timeouts before a command accesses it, and return the lock.
 
     They may still be pending because the number of expiries per entry is limited.
     """
     lock = store.locks.get(name)
     if lock is None:
-        return
+        return None
     if 0 < lock.next_deadline_ms <= store.clock_ms:
         expire_until(store, name, store.clock_ms, index)
+        lock = store.locks.get(name)
     front = store.queues.front(name)
     if front is not None and front.ends_ms <= store.clock_ms:
         promote(store, (name,), index, store.clock_ms + 1)
+        lock = store.locks.get(name)
+    return lock
 
 
 def expire_overdue_together(store: Store, names: Sequence[LockName], index: int) -> Generator[None]:

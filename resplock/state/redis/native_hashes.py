@@ -38,8 +38,7 @@ def _is_holder(store: Store, name: LockName, holder: bytes, index: int) -> bool 
 
     Raises CommandError if the key is not a hash.
     """
-    releases.expire_overdue(store, name, index)
-    lock = store.locks.get(name)
+    lock = releases.expire_overdue(store, name, index)
     if lock is None:
         return None
     found = store.collections.get(name)
@@ -104,9 +103,9 @@ def release(store: Store, operation: Eval, index: int) -> ScriptReply | None:
         return _ONE
     name, channel, latch = names[0], names[1], names[2]
     message, ttl, holder, publish, latch_ttl, *_ = arguments
-    releases.expire_overdue(store, latch, index)
+    answered = releases.expire_overdue(store, latch, index)
     # An existing latch means a retry, which is rare enough to leave to the interpreter.
-    if store.locks.get(latch) is not None or publish.upper() not in (b"PUBLISH", b"SPUBLISH"):
+    if answered is not None or publish.upper() not in (b"PUBLISH", b"SPUBLISH"):
         return None
     try:
         if not _is_holder(store, name, holder, index):

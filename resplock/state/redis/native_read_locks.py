@@ -46,8 +46,7 @@ def release(store: Store, operation: ops.Eval, index: int) -> ops.ScriptReply | 
         return None
     name, channel, own_timeout_prefix, timeout_prefix, latch, *_ = operation.names
     message, reader, publish, latch_ttl, *_ = operation.arguments
-    releases.expire_overdue(store, latch, index)
-    if store.locks.get(latch) is not None:
+    if releases.expire_overdue(store, latch, index) is not None:
         return None
     counts = _counts_after_release(store, name, reader, index)
     if counts is None or not _timeout_keys_fit(own_timeout_prefix, timeout_prefix, counts):
@@ -100,8 +99,8 @@ def _counts_after_release(
 
     Of a long hash, return only this reader's count.
     """
-    releases.expire_overdue(store, name, index)
-    lock, found = store.locks.get(name), store.collections.get(name)
+    lock = releases.expire_overdue(store, name, index)
+    found = store.collections.get(name)
     if lock is None or lock.mode is not Mode.HASH or found is None:
         return None
     by_name = found.elements

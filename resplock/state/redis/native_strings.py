@@ -37,8 +37,7 @@ def _check_owner(
     if not operation.names or len(operation.arguments) < arguments:
         return None
     name = operation.names[0]
-    releases.expire_overdue(store, name, index)
-    lock = store.locks.get(name)
+    lock = releases.expire_overdue(store, name, index)
     if lock is None or not lock.holds:
         return absent
     if lock.mode is not Mode.EXCLUSIVE:

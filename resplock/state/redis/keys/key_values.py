@@ -37,29 +37,28 @@ from resplock.types import LockName
 
 ELEMENTS_PER_KEY: Final = 4
 """The number of elements that count as one key in a log entry's key budget."""
-_EXCLUSIVE: Final = Mode.EXCLUSIVE  # cached: the enum lookup is slow on the hot path
 
 
 def string_hold(lock: Lock | None) -> Hold | ops.WrongType | None:
     """Return the hold whose owner is the key's string value, or None if the key does not exist."""
-    if lock is None or not lock.holds:
+    if lock is None or not (holds := lock.holds):
         return None
-    return lock.holds[0] if lock.mode is _EXCLUSIVE else WRONG_TYPE
+    return holds[0] if lock.mode is Mode.EXCLUSIVE else WRONG_TYPE
 
 
 def expiring_hold(lock: Lock | None) -> Hold | ops.WrongType | None:
     """Return the hold that carries the expiry of a string or collection key; None if the key is missing."""
-    if lock is None or not lock.holds:
+    if lock is None or not (holds := lock.holds):
         return None
-    return lock.holds[0] if lock.mode is _EXCLUSIVE or lock.mode >= Mode.HASH else WRONG_TYPE
+    mode = lock.mode
+    return holds[0] if mode is Mode.EXCLUSIVE or mode >= Mode.HASH else WRONG_TYPE
 
 
 def expire_and_lookup(
     store: Store, name: LockName, index: int
 ) -> tuple[Lock | None, Hold | ops.WrongType | None]:
     """Process a key's overdue expirations, then return its lock and its `string_hold`."""
-    releases.expire_overdue(store, name, index)
-    lock = store.locks.get(name)
+    lock = releases.expire_overdue(store, name, index)
     return lock, string_hold(lock)
 
 
@@ -73,11 +72,12 @@ def new_deadline(
     operation: ops.SetString | ops.GetEx | ops.RestoreCollection,
 ) -> int:
     """Return the new deadline on the replicated clock, which may be in the past; 0 means no expiry."""
-    if operation.at_ms:
-        return clamp_deadline(operation.at_ms - store.unix_offset_ms)
-    if operation.ttl_ms == ops.KEEP_TTL:
+    at_ms, ttl_ms = operation.at_ms, operation.ttl_ms
+    if at_ms:
+        return clamp_deadline(at_ms - store.unix_offset_ms)
+    if ttl_ms == ops.KEEP_TTL:
         return 0 if hold is None else store.expiry_ms(hold)
-    return store.deadline_after(operation.ttl_ms)
+    return store.deadline_after(ttl_ms)
 
 
 def put_value(store: Store, name: LockName, value: bytes, deadline_ms: int, index: int) -> None:
@@ -87,7 +87,7 @@ def put_value(store: Store, name: LockName, value: bytes, deadline_ms: int, inde
     if lock is not None and lock.holds and is_string and lock.holds[0].owner == value:
         set_deadline(store, name, lock, lock.holds[0], deadline_ms)
         return
-    waiter = store.queues.find_waiter((name,), value)
+    waiter = None if lock is None else store.queues.find_waiter((name,), value)
     if waiter is not None:  # the new owner was also waiting in the queue
         unqueue(store, waiter, "replaced", index)
         lock = store.locks.get(name)
