@@ -1,7 +1,8 @@
 """Log entries, the hard state, cluster configurations and snapshot metadata.
 
 Pure. These types are both on-disk and wire formats: msgspec structs with range-checked integers, encoded as
-msgpack arrays. Add new fields only at the end, with a default that preserves the old behavior.
+msgpack arrays. Add new fields only at the end, with a default that preserves the old behavior. `Entry` is the
+exception.
 
 An entry is a batch of commands that were proposed together. Log indexes count commands, so an entry covers
 `first..last`, inclusive. Entries are never split or merged, so every prev_index, commit_index and snapshot
@@ -34,8 +35,13 @@ class EntryKind(enum.IntEnum):
     """Marks earlier commands as skipped because no node could apply them; see `skips`."""
 
 
-class Entry(msgspec.Struct, frozen=True, gc=False, array_like=True):
-    """A log entry covering `first..last`. `stamp_ms` is the replicated clock when it was proposed."""
+class Entry(NamedTuple):
+    """A log entry covering `first..last`. `stamp_ms` is the replicated clock when it was proposed.
+
+    A node reads an entry's fields about 50 times, and the compiled build reads a named tuple much faster than
+    a struct. The encoding is the same, but the decoder rejects further fields, so new data belongs in the
+    payload.
+    """
 
     term: Natural
     first: Natural

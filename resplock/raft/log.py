@@ -30,7 +30,8 @@ from resplock.raft.entries import Entry, SnapshotMeta
 from resplock.raft.storage import LogReader
 from resplock.types import Index, Term, TimestampMs
 
-_last_of = attrgetter("last")
+last_of = attrgetter("last")
+"""The key for a binary search of entries."""
 _EVICT_DIVISOR = 16
 """An oversized tail is evicted down to 1/16 below its limit, which amortizes the cost without a long
 pause."""
@@ -294,7 +295,7 @@ class RaftLog:
         for position in range(len(tail), max(len(tail) - _NEWEST_ENTRIES, 0), -1):
             if tail[position - 1].last < index:
                 return position
-        return bisect_left(tail, index, key=_last_of)
+        return bisect_left(tail, index, key=last_of)
 
     def _from_tail(self, position: int, up_to: Index, bytes_max: int) -> tuple[Entry, ...]:
         tail = self.tail

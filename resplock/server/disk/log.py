@@ -49,7 +49,7 @@ import structlog
 from resplock.errors import CorruptLog, StorageError
 from resplock.limits import WATERMARK_SYNC_INTERVAL_MS
 from resplock.raft.entries import Entry, HardState, SnapshotMeta
-from resplock.raft.log import entry_bytes
+from resplock.raft.log import entry_bytes, last_of
 from resplock.server.disk import records, snapshot_files
 from resplock.server.disk.budget import reserve_bytes
 from resplock.server.disk.files import exists, is_missing, storage_errors
@@ -576,7 +576,7 @@ class Log:
             key, value = self._encode(entry, self._last_index, self._last_term)
             self._next_write.put(key, value)
             self._last_index, self._last_term = entry.last, entry.term
-        self._tail.append(entries)
+            self._tail.append(entry)
 
     def _encode(self, entry: Entry, previous_index: int, previous_term: int) -> tuple[bytes, bytes]:
         assert entry.first == previous_index + 1, "entries are not contiguous"
@@ -658,8 +658,6 @@ class _Tail:
 
     def __init__(self) -> None:
         self._entries: list[Entry] = []
-        self._lasts: list[int] = []
-        """The last index of each entry, for binary search."""
         self._bytes = 0
 
     def has(self, index: int) -> bool:
@@ -670,24 +668,23 @@ class _Tail:
         """Return the entry that covers `index`, or None if the tail does not have it."""
         if not self.has(index):
             return None
-        position = bisect.bisect_left(self._lasts, index)
+        position = bisect.bisect_left(self._entries, index, key=last_of)
         return self._entries[position] if position < len(self._entries) else None
 
     def entries_from(self, first: int) -> Iterator[Entry]:
         """Yield the entry that covers `first` and all later entries."""
-        for position in range(bisect.bisect_left(self._lasts, first), len(self._entries)):
+        start = bisect.bisect_left(self._entries, first, key=last_of)
+        for position in range(start, len(self._entries)):
             yield self._entries[position]
 
-    def append(self, entries: Sequence[Entry]) -> None:
-        for entry in entries:
-            self._entries.append(entry)
-            self._lasts.append(entry.last)
-            self._bytes += entry_bytes(entry)
+    def append(self, entry: Entry) -> None:
+        self._entries.append(entry)
+        self._bytes += entry_bytes(entry)
 
     def shrink(self, written_index: int) -> None:
         """If the tail exceeds `TAIL_BYTES_MAX`, drop its older half, but no entry after `written_index`."""
         if self._bytes > TAIL_BYTES_MAX:
-            evictable = min(bisect.bisect_right(self._lasts, written_index), len(self._entries) - 1)
+            evictable = min(self._count_through(written_index), len(self._entries) - 1)
             evicted, left = 0, self._bytes
             while left > TAIL_BYTES_MAX // 2 and evicted < evictable:
                 left -= entry_bytes(self._entries[evicted])
@@ -696,13 +693,16 @@ class _Tail:
 
     def truncate_after(self, index: int) -> None:
         """Remove the entries that end after `index`."""
-        self._remove(bisect.bisect_right(self._lasts, index), len(self._entries))
+        self._remove(self._count_through(index), len(self._entries))
 
     def drop_through(self, index: int) -> None:
         """Remove the entries that end at or before `index`."""
-        self._remove(0, bisect.bisect_right(self._lasts, index))
+        self._remove(0, self._count_through(index))
+
+    def _count_through(self, index: int) -> int:
+        """Return the number of entries that end at or before `index`."""
+        return bisect.bisect_right(self._entries, index, key=last_of)
 
     def _remove(self, start: int, end: int) -> None:
         self._bytes -= sum(map(entry_bytes, self._entries[start:end]))
         del self._entries[start:end]
-        del self._lasts[start:end]

@@ -6,7 +6,6 @@ import tempfile
 from pathlib import Path
 
 import pytest
-from msgspec.structs import replace
 
 from resplock.server.disk.records import ENTRIES_END, ENTRIES_START, entry_key
 from resplock.server.disk.rocks import Rocks, log_options
@@ -49,7 +48,7 @@ def test_log_is_freed_after_rocksdb_compaction_ran_out_of_space(tmp_path: Path) 
     disk, filler = tmp_path / "disk", tmp_path / "disk" / "filler"
     with file_system(disk, SIZE_BYTES, "tmpfs"):
         path = make(disk / "data")
-        entries = [replace(entry, payload=bytes(60_000)) for entry in singles(1, 500)]
+        entries = [entry._replace(payload=bytes(60_000)) for entry in singles(1, 500)]
         with opened(path) as log:
             for entry in entries:
                 log.save(None, [entry])
@@ -79,7 +78,7 @@ def test_start_on_almost_full_disk_defers_compaction_until_snapshot(tmp_path: Pa
         with opened(path) as log:
             log.rocks.stop_compactions()
             for entry in singles(1, 500):
-                log.save(None, [replace(entry, payload=bytes(60_000))])
+                log.save(None, [entry._replace(payload=bytes(60_000))])
             for _ in range(4):  # files that overlap the whole log, so that a compaction is due
                 for last in (1, 500):
                     log.rocks.put(entry_key(last), log.rocks.get(entry_key(last)))

@@ -9,7 +9,6 @@ from typing import Any
 from unittest import mock
 
 import pytest
-from msgspec.structs import replace
 from structlog.testing import capture_logs
 
 from resplock.errors import StorageError
@@ -560,7 +559,7 @@ def test_log_can_be_reopened_through_data_directory(tmp_path: Path) -> None:
 def test_reclaim_space_frees_compacted_entries(path: Path) -> None:
     with opened(path) as log:
         for entry in singles(1, 100):
-            log.save(None, [replace(entry, payload=bytes(30_000))])
+            log.save(None, [entry._replace(payload=bytes(30_000))])
     with opened(path) as log:
         assert log.rocks.sst_bytes() > 3_000_000
         take_snapshot(log.snapshot_directory, meta_at(90))
