@@ -3,7 +3,8 @@
 Pure. Time is counted in ticks; the runtime chooses their length.
 """
 
-import msgspec
+from dataclasses import dataclass
+from typing import final
 
 from resplock.errors import ConfigError
 from resplock.limits import (
@@ -26,7 +27,9 @@ READS_PENDING_MAX = 65_536
 """Maximum number of pending linearizable reads. Further reads are rejected."""
 
 
-class RaftConfig(msgspec.Struct, frozen=True):
+@final
+@dataclass(frozen=True)
+class RaftConfig:
     """One server's Raft settings. Raises ConfigError if they are inconsistent."""
 
     id: NodeId

@@ -482,8 +482,8 @@ class RaftCore(Replica):
             or self.to_send_now
             or self.reads.has_queued
             or self.reads.has_results(log.applied_index)
-            or self.term != self.saved_hard_state.term
-            or self.vote != self.saved_hard_state.vote
+            or self.term != self.saved_term
+            or self.vote != self.saved_vote
             or self.installed is not None
             or self.snapshot_requests
         )
@@ -596,8 +596,9 @@ class RaftCore(Replica):
 
     def unsaved_hard_state(self) -> HardState | None:
         """Return the term and vote if they have changed since the last Ready."""
-        if self.term == self.saved_hard_state.term and self.vote == self.saved_hard_state.vote:
+        if self.term == self.saved_term and self.vote == self.saved_vote:
             return None
+        self.saved_term, self.saved_vote = self.term, self.vote
         self.saved_hard_state = HardState(self.term, self.vote)
         return self.saved_hard_state
 

@@ -101,6 +101,8 @@ class Replica:
         "rng",
         "role",
         "saved_hard_state",
+        "saved_term",
+        "saved_vote",
         "skips",
         "snapshot_requests",
         "stepped_down_at",
@@ -143,6 +145,8 @@ class Replica:
 
         # Persistent state (figure 2). A hard state is handed out to be written, then syncing, then synced.
         self.saved_hard_state: HardState = log.hard_state
+        self.saved_term, self.saved_vote = self.saved_hard_state.term, self.saved_hard_state.vote
+        """Its fields, which every turn compares several times. The compiled build reads a struct slowly."""
         self.syncing_hard_state: HardState | None = None
         """The hard state that the pending sync covers; None if no sync is pending."""
         self.synced_hard_state = self.saved_hard_state

@@ -9,8 +9,6 @@ import copy
 from collections.abc import Callable, Iterator
 from typing import NamedTuple
 
-from msgspec.structs import replace
-
 from resplock.raft import configurations
 from resplock.raft.core import RaftCore
 from resplock.raft.entries import Configuration, Entry, EntryKind, Member
@@ -163,7 +161,7 @@ class _Replay:
         core.step_down()
         core.campaign()
         if self.votes_are_late:
-            config, core.config = core.config, replace(core.config, pre_vote=True)
+            config, core.config = core.config, copy.replace(core.config, pre_vote=True)
             core.campaign()
             core.config = config
 

@@ -5,6 +5,7 @@ server's own `Formation`, `AutoJoin`, `RivalCheck`, handshake checks, node and t
 lockstep, because the main simulator covers their timing. Probes do not: each has its own random delay.
 """
 
+import copy
 import random
 from collections.abc import Callable
 from itertools import combinations
@@ -130,7 +131,7 @@ class Pod:
         self.incarnation += 1
         server = self.server
         server.incarnation, server.voters = self.incarnation, self.cluster.initial
-        server.config = replace(server.config, tick_ms=server.settings.tick_ms)
+        server.config = copy.replace(server.config, tick_ms=server.settings.tick_ms)
         server.start()
         self.world.note(self.id, f"starts as {self.me.uuid} in {self.cluster.cluster_id[:6]!r}")
         self.auto_join = AutoJoin(

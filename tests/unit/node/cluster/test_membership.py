@@ -1,5 +1,6 @@
 """Membership changes: operator requests, and automatic changes when a peer connects."""
 
+import copy
 from collections import deque
 
 import pytest
@@ -149,7 +150,7 @@ def test_follower_can_remove_itself(trio: Trio) -> None:
 def test_self_removal_succeeds_without_reply_from_leader(trio: Trio) -> None:
     """The leader closes its links to non-members, possibly before the reply is sent."""
     operator, core = Caller(), trio["n3"].node.core
-    core.config = replace(core.config, uuid=member_of("n3").uuid)
+    core.config = copy.replace(core.config, uuid=member_of("n3").uuid)
     trio["n1"].node_outbox = deque(maxlen=0)
     trio["n3"].node.submit_admin(operator, RemoveServer(N3))
     trio.pass_time(200)
@@ -162,7 +163,7 @@ def test_self_removal_succeeds_without_reply_from_leader(trio: Trio) -> None:
 def test_non_member_tells_clients_why_it_has_no_leader(trio: Trio) -> None:
     """It hears from no leader, although the cluster may have one."""
     core, removed, new = trio["n3"].node.core, Caller(), Caller()
-    core.config = replace(core.config, uuid=member_of("n3").uuid)
+    core.config = copy.replace(core.config, uuid=member_of("n3").uuid)
     assert ask(trio, "n1", RemoveServer(N3)) == [Done()]
     trio.unlink(trio["n3"])
     trio["n3"].node.submit(removed, [acquire("a")])
