@@ -9,7 +9,8 @@ Interface:
     ready        the work that the runtime must do, and its order
     storage      the core's read-only view of stable storage
     entries      log entries, hard state, configurations, snapshot metadata
-    messages     Raft messages and their encoding
+    messages     Raft messages
+    codec        their encoding
     log_reports  the log positions that servers exchange when they connect
     events       state transitions for the runtime to log
 

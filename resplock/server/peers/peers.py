@@ -22,14 +22,14 @@ import structlog
 from resplock import levels, limits
 from resplock.cluster.addresses import is_loopback
 from resplock.config import TlsCluster
-from resplock.raft import messages
+from resplock.raft import codec
 from resplock.raft.entries import Member
 from resplock.raft.log_reports import LogReport
 from resplock.raft.messages import Message
 from resplock.server.clocks import unix_ms
 from resplock.server.peers import handshake
 from resplock.server.peers.dialer import Dialer
-from resplock.server.peers.framing import prefix
+from resplock.server.peers.framing import frame
 from resplock.server.peers.handshake import (
     ConnectionKind,
     Hello,
@@ -240,7 +240,7 @@ class Peers:
         stream = self._raft.get(message.to_id)
         if stream is None:
             return False
-        self._queue(stream, messages.encode(message))
+        self._queue(stream, codec.encode(message))
         return True
 
     def send_node(self, peer_id: NodeId, message: Any, *, may_drop: bool = False) -> bool:
@@ -570,11 +570,9 @@ class Peers:
     # --- internals -------------------------------------------------------------------------------
 
     def _queue(self, stream: Stream, payload: bytes) -> None:
-        queue = stream.queue
-        if not queue:
+        if not stream.queue:
             self._queued.append(stream)
-        queue.append(prefix(len(payload)))
-        queue.append(payload)
+        stream.queue.append(frame(payload))
 
     def _ensure_dialer(self, id: NodeId, member: Member) -> None:
         """Start or keep dialing a member."""

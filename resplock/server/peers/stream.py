@@ -16,12 +16,12 @@ from resplock import limits
 from resplock.cluster.addresses import join_host
 from resplock.raft.messages import PeerError
 from resplock.server.peers import handshake
-from resplock.server.peers.framing import PREFIX_BYTES, FrameDecoder
+from resplock.server.peers.framing import PREFIX_BYTES, FrameDecoder, frame, payload_size
 from resplock.server.peers.handshake import HandshakeRejected, Hello, Rejection, Unreachable
 from resplock.server.tls import explain
 from resplock.server.tls.certificates import Certificate
 
-type Payload = bytes | bytearray | memoryview
+type Payload = bytes | bytearray
 
 _KEEPALIVE_IDLE_S, _KEEPALIVE_INTERVAL_S, _KEEPALIVE_PROBES = 5, 1, 3
 
@@ -36,7 +36,7 @@ class Stream(asyncio.Protocol):
         self.on_frame: Callable[[Payload], None] = _reject_frame
         self.on_lost = on_lost
         self.queue: list[bytes] = []
-        """The prefixes and payloads that the next `flush` sends."""
+        """The frames that the next `flush` sends."""
         self.address = ""
         self.host = ""
         self.certificate: Certificate | None = None
@@ -73,15 +73,15 @@ class Stream(asyncio.Protocol):
         self._partial_sweeps = 0
         frames = self._frames
         try:
-            # Fast path: the data is usually exactly one frame, which is delivered without copying.
+            # Fast path: the data is usually exactly one frame, which needs no buffer.
             size = len(data) - PREFIX_BYTES
             if (
                 not frames
                 and not self._is_paused
                 and 0 < size <= frames.bytes_max
-                and int.from_bytes(data[:PREFIX_BYTES], "big") == size
+                and payload_size(data) == size
             ):
-                self.on_frame(memoryview(data)[PREFIX_BYTES:])
+                self.on_frame(data[PREFIX_BYTES:])
                 return
             frames.feed(data)
             self._deliver()
@@ -129,8 +129,7 @@ class Stream(asyncio.Protocol):
 
     def send(self, payload: bytes) -> None:
         """Send a frame immediately."""
-        self.queue.append(len(payload).to_bytes(PREFIX_BYTES, "big"))
-        self.queue.append(payload)
+        self.queue.append(frame(payload))
         self.flush()
 
     def flush(self) -> None:

@@ -2,7 +2,7 @@
 
 import random
 
-from resplock.raft import messages
+from resplock.raft import codec
 from resplock.raft.entries import Entry, EntryKind, Member
 from resplock.raft.messages import AppendRequest, Heartbeat, VoteRequest
 from resplock.server.peers import Identity, handshake
@@ -44,9 +44,9 @@ def valid_frames(rng: random.Random, cluster: str, id: str = "evil") -> list[byt
     term, index = rng.choice([0, 1, 5, 2**40, 2**63 - 1]), rng.choice([0, 1, 9, 2**62])
     entry = Entry(term, index + 1, index + 1, EntryKind.BATCH, 5, rng.randbytes(rng.randrange(300)))
     said = [
-        messages.encode(VoteRequest(term, from_id, to_id, index, term)),
-        messages.encode(AppendRequest(term, from_id, to_id, index, term, index, 3, (entry,))),
-        messages.encode(Heartbeat(term, from_id, to_id, index, term, 1, 1)),
+        codec.encode(VoteRequest(term, from_id, to_id, index, term)),
+        codec.encode(AppendRequest(term, from_id, to_id, index, term, index, 3, (entry,))),
+        codec.encode(Heartbeat(term, from_id, to_id, index, term, 1, 1)),
     ]
     rng.shuffle(said)
     return [hello(rng, cluster, id), *map(frame, said)]

@@ -16,7 +16,7 @@ from collections.abc import Callable, Container, Iterable
 
 import msgspec
 
-from resplock.raft import messages
+from resplock.raft import codec
 from resplock.raft.config import RaftConfig
 from resplock.raft.core import RaftCore
 from resplock.raft.entries import (
@@ -306,7 +306,7 @@ class Cluster:
         elif isinstance(message, Snapshot):
             self._receive_snapshot(server, server.core, message)
         else:
-            server.core.step(messages.decode(messages.encode(message)))
+            server.core.step(codec.decode(codec.encode(message)))
 
     def _receive_snapshot(self, server: Server, core: RaftCore, snapshot: Snapshot) -> None:
         if core.install_snapshot(snapshot.meta):

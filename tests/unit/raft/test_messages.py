@@ -7,7 +7,7 @@ import msgspec
 import pytest
 
 from resplock.limits import BATCH_COMMANDS_MAX
-from resplock.raft import messages
+from resplock.raft import codec, messages
 from resplock.raft.entries import (
     Configuration,
     Entry,
@@ -55,8 +55,8 @@ RELEASED = {
 )
 def test_messages_match_released_version_1_bytes(message: Message, released: str) -> None:
     """Nodes of earlier releases send and expect these bytes."""
-    assert messages.encode(message).hex() == released
-    assert messages.decode(bytes.fromhex(released)) == message
+    assert codec.encode(message).hex() == released
+    assert codec.decode(bytes.fromhex(released)) == message
 
 
 def test_omitted_trailing_fields_decode_to_defaults() -> None:
@@ -69,12 +69,12 @@ def test_omitted_trailing_fields_decode_to_defaults() -> None:
         ("980703a26e31a26e3206024605", Heartbeat(3, N1, N2, 6, 2, 70, 5)),
         ("960803a26e31a26e320905", HeartbeatReply(3, N1, N2, 9, 5)),
     ):
-        assert messages.decode(bytes.fromhex(shorter)) == message
+        assert codec.decode(bytes.fromhex(shorter)) == message
 
 
 def test_unknown_trailing_fields_are_ignored() -> None:
     longer = bytes.fromhex("960403a26e31a26e32c207")
-    assert messages.decode(longer) == VoteReply(3, N1, N2, False)
+    assert codec.decode(longer) == VoteReply(3, N1, N2, False)
 
 
 @pytest.mark.parametrize(
@@ -98,7 +98,7 @@ def test_unknown_trailing_fields_are_ignored() -> None:
 def test_malformed_message_raises_peer_error(data: bytes) -> None:
     """Pitfall 7: sizes and types are validated before anything is allocated."""
     with pytest.raises(PeerError):
-        messages.decode(data)
+        codec.decode(data)
 
 
 def config_without_voters() -> Entry:
@@ -121,13 +121,13 @@ def config_without_voters() -> Entry:
 )
 def test_append_with_invalid_entry_raises_peer_error(entry: Entry) -> None:
     with pytest.raises(PeerError):
-        messages.decode(messages.encode(AppendRequest(3, N1, N2, 7, 2, 6, 70, (entry,))))
+        codec.decode(codec.encode(AppendRequest(3, N1, N2, 7, 2, 6, 70, (entry,))))
 
 
 def test_append_with_decreasing_timestamp_raises_peer_error() -> None:
     entries = (RUN, Entry(3, 10, 10, EntryKind.BATCH, 69))
     with pytest.raises(PeerError, match="timestamp"):
-        messages.decode(messages.encode(AppendRequest(3, N1, N2, 7, 2, 6, 70, entries)))
+        codec.decode(codec.encode(AppendRequest(3, N1, N2, 7, 2, 6, 70, entries)))
 
 
 def test_configuration_round_trips_through_entry() -> None:
@@ -181,7 +181,7 @@ def test_arbitrary_well_formed_messages_never_crash_core() -> None:
         for _ in range(60):
             target = cluster.core(rng.choice(("n1", "n2")))
             try:
-                message = messages.decode(messages.encode(random_message(rng, target.id)))
+                message = codec.decode(codec.encode(random_message(rng, target.id)))
             except PeerError:
                 continue
             taken += 1
@@ -202,7 +202,7 @@ def test_corrupt_bytes_decode_to_message_or_raise_peer_error() -> None:
         for _ in range(rng.randrange(1, 4)):
             data[rng.randrange(len(data))] = rng.randrange(256)
         try:
-            message = messages.decode(data[: rng.randrange(len(data) + 1)])
+            message = codec.decode(data[: rng.randrange(len(data) + 1)])
         except PeerError:
             continue
         assert isinstance(message, messages.Message)

@@ -5,6 +5,7 @@ thesis.
 import pytest
 
 from resplock.limits import INTEGER_MAX
+from resplock.raft.codec import encode
 from resplock.raft.core import RaftCore
 from resplock.raft.entries import Entry, EntryKind, noop
 from resplock.raft.log import entry_bytes
@@ -16,7 +17,6 @@ from resplock.raft.messages import (
     AppendRequest,
     Heartbeat,
     HeartbeatReply,
-    encode,
 )
 from resplock.raft.progress import InflightWindow, PeerState, Progress
 from resplock.types import Index, NodeId, Term, TimestampMs

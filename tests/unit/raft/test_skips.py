@@ -2,7 +2,7 @@
 
 import pytest
 
-from resplock.raft import messages
+from resplock.raft import codec
 from resplock.raft.entries import Entry, SkippedRange, SnapshotMeta, skip, skipped_range_of
 from resplock.raft.messages import AppendRequest, PeerError
 from resplock.types import Index, NodeId, Term, TimestampMs
@@ -87,13 +87,13 @@ def test_compaction_discards_skips_covered_by_snapshot() -> None:
 def encoded_skip_append(skipped: SkippedRange) -> bytes:
     entry = skip(Term(1), Index(8), TimestampMs(0), skipped)
     request = AppendRequest(1, NodeId("n1"), NodeId("n2"), 7, 1, 7, 0, (entry,))
-    return messages.encode(request)
+    return codec.encode(request)
 
 
 def test_skip_entry_with_invalid_range_raises_peer_error() -> None:
-    good = messages.decode(encoded_skip_append(SkippedRange(5, 7)))
+    good = codec.decode(encoded_skip_append(SkippedRange(5, 7)))
     assert isinstance(good, AppendRequest)
     assert skipped_range_of(good.entries[0]) == (5, 7)
     for wrong in (SkippedRange(0, 3), SkippedRange(5, 4), SkippedRange(5, 8)):
         with pytest.raises(PeerError, match="the entry at index 8 skips"):
-            messages.decode(encoded_skip_append(wrong))
+            codec.decode(encoded_skip_append(wrong))

@@ -20,7 +20,7 @@ from resplock.node.recovery.rebuild import StateRebuild
 from resplock.node.recovery.unapplied_bytes import UnappliedBytes
 from resplock.node.requests import query_window
 from resplock.node.requests.reply_lag import ReplyLag
-from resplock.raft import elections, messages
+from resplock.raft import codec, elections, messages
 from resplock.raft.log import entry_bytes
 from resplock.raft.log_reports import AckWatermark, LogReport
 from resplock.raft.membership import read_membership
@@ -298,7 +298,7 @@ def entry_payload(n: int) -> bool:
     if leader.node.core.propose(bytes(n), 1, leader.node.clock_ms) is None:
         return False
     leader.work()
-    assert len(messages.decode(messages.encode(leader.outbox[0])).entries[-1].payload) == n
+    assert len(codec.decode(codec.encode(leader.outbox[0])).entries[-1].payload) == n
     return True
 
 
@@ -307,9 +307,9 @@ def message_bytes(n: int) -> bool:
     def encoded(size: int) -> bytes:
         leader = led_by_n1()["n1"]
         leader.do(bind("SET k " + "v" * size))
-        return messages.encode(leader.outbox[0])
+        return codec.encode(leader.outbox[0])
 
-    return succeeds(messages.PeerError, messages.decode, encoded(1_000 + n - len(encoded(1_000))))
+    return succeeds(messages.PeerError, codec.decode, encoded(1_000 + n - len(encoded(1_000))))
 
 
 def is_valid(value: object, kind: Any) -> bool:
