@@ -37,6 +37,8 @@ class SnapshotManager:
         self.core = core
         self._every_entries = settings.snapshot_entries
         """The number of commands between snapshots; 0 to derive it from the size of the state."""
+        self._commands_min = limits.SNAPSHOT_COMMANDS_MIN
+        self._interval_bytes_min = limits.SNAPSHOT_LOG_BYTES_MIN
         self._interval_bytes_max = settings.log_interval_bytes_max
         self._applier = applier
         self._recovery = recovery
@@ -70,7 +72,7 @@ class SnapshotManager:
         applied = self.core.applied_index - self.newest.index
         if self._every_entries:
             return applied >= self._every_entries
-        if applied < limits.SNAPSHOT_COMMANDS_MIN or self.core.apply_lag > limits.APPLY_LAG_MAX:
+        if applied < self._commands_min or self.core.apply_lag > limits.APPLY_LAG_MAX:
             return False
         # The official clients add a cached reply per lock cycle. Counting each one three times saves CPU time
         # under load, and the cache's size limit bounds the longer replay at startup.
@@ -85,7 +87,7 @@ class SnapshotManager:
     @property
     def interval_bytes(self) -> int:
         """The value of `logged_bytes` at which a snapshot is due."""
-        return min(max(limits.SNAPSHOT_LOG_BYTES_MIN, self._newest_bytes), self._interval_bytes_max)
+        return min(max(self._interval_bytes_min, self._newest_bytes), self._interval_bytes_max)
 
     @property
     def can_start(self) -> bool:

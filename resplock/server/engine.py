@@ -397,7 +397,9 @@ class Engine(TurnIO):
 
     @override
     def persist_health(self) -> None:
-        self.recovery.persist_unapplied()
+        health = self.node.recovery.health
+        if health.unapplied_from != health.persisted_unapplied_from:
+            self.recovery.persist_unapplied()
 
     @override
     def apply(self, ready: Ready) -> None:

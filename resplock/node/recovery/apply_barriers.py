@@ -6,13 +6,13 @@ such an entry gets logged.
 """
 
 from collections.abc import Callable
-from typing import Final
+from typing import Final, final
 
-from resplock.limits import INTEGER_MAX
+NEVER: Final = (1 << 62) - 1
+"""The largest integer that the compiled build compares natively."""
 
-NEVER: Final = INTEGER_MAX
 
-
+@final
 class ApplyBarriers:
     """The scheduled actions of one node, at most one per purpose."""
 

@@ -174,6 +174,8 @@ class Peers:
         self._commands: dict[NodeId, Stream] = {}
         self._queued: list[Stream] = []
         """The streams that have messages for the next `flush`."""
+        self._may_be_congested = False
+        """Whether a flush has left bytes unsent since `congested_peers` last found no peer."""
         self._sweep_timer = self._loop.call_later(_SWEEP_INTERVAL_S, self._sweep)
 
     # --- for the node ----------------------------------------------------------------------------
@@ -289,6 +291,8 @@ class Peers:
                 except Exception:
                     logger.exception("failed to send messages to a peer", address=stream.address)
                     self._loop.call_soon(stream.fail, "failed to send to the peer")
+                if stream.unsent_after_flush:
+                    self._may_be_congested = True
             self._queued.clear()
 
     def close(self) -> None:
@@ -312,8 +316,12 @@ class Peers:
 
     def congested_peers(self) -> list[NodeId]:
         """Return the peers whose unsent node messages exceed half of the size that closes a link."""
+        if not self._may_be_congested:
+            return []
         bytes_max = limits.PEER_UNSENT_BYTES_MAX // 2
-        return [id for id, stream in self._commands.items() if stream.unsent_bytes > bytes_max]
+        peers = [id for id, stream in self._commands.items() if stream.unsent_bytes > bytes_max]
+        self._may_be_congested = bool(peers)
+        return peers
 
     def status(self, peer_id: NodeId) -> LinkStatus:
         """Return the state of the link to a peer."""

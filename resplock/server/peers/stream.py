@@ -37,6 +37,8 @@ class Stream(asyncio.Protocol):
         self.on_lost = on_lost
         self.queue: list[bytes] = []
         """The frames that the next `flush` sends."""
+        self.unsent_after_flush = 0
+        """The value of `unsent_bytes` after the last `flush`, and so an upper bound of it."""
         self.address = ""
         self.host = ""
         self.certificate: Certificate | None = None
@@ -139,8 +141,9 @@ class Stream(asyncio.Protocol):
         if self.transport is None or self.close_reason:
             return
         self.transport.write(data)
+        self.unsent_after_flush = unsent = self.transport.get_write_buffer_size()
         # Deferred, because `on_lost` must not run inside `flush`. True: it is a protocol violation.
-        if self.transport.get_write_buffer_size() > limits.PEER_UNSENT_BYTES_MAX:
+        if unsent and unsent > limits.PEER_UNSENT_BYTES_MAX:
             self._loop.call_soon(
                 self._abort_and_notify, "the peer is not reading the data sent to it", True
             )

@@ -5,8 +5,7 @@ enforces. The engine has a `RecoveryJobs`, and calls it:
 
     at startup                  load
     periodically                poll; flush_log when it stops
-    in each turn                persist_unapplied
-    in a turn, if needed        finish_resync, start_hashing
+    in a turn, if needed        persist_unapplied, finish_resync, start_hashing
     when a snapshot arrives     mark_unverified_copy, and start_resync if the node awaits a resync
 
 The modules:

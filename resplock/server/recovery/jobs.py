@@ -56,7 +56,7 @@ class RecoveryJobs:
         self._consistency_log.poll()
 
     def persist_unapplied(self) -> None:
-        """Persist the first index of a failed entry if it has changed. Call this before any reply is sent."""
+        """Persist the first index of a failed entry. Call this after a change, before any reply is sent."""
         self._rebuild.persist()
 
     def start_hashing(self) -> None:

@@ -47,22 +47,21 @@ class RebuildJob:
         self._schedule = schedule
         self._task: asyncio.Task[None] | None = None
         self._directory: Path | None = None
-        self._persisted = 0
-        """The index in the `unapplied` file; 0 for none."""
 
     def load(self, data_directory: Path) -> None:
         """Load `StateHealth.unapplied_from` from the previous run. Raises StorageError."""
         self._directory = data_directory
-        self._persisted = UNAPPLIED.read(data_directory) or 0
-        self._node.recovery.health.load_unapplied_from(self._persisted)
+        health = self._node.recovery.health
+        health.persisted_unapplied_from = UNAPPLIED.read(data_directory) or 0
+        health.load_unapplied_from(health.persisted_unapplied_from)
 
     def persist(self) -> None:
-        """Persist `StateHealth.unapplied_from`. Call this in each turn, before any reply is sent."""
-        unapplied_from = self._node.recovery.health.unapplied_from
-        if unapplied_from != self._persisted and self._directory is not None:
-            self._persisted = unapplied_from
+        """Persist `StateHealth.unapplied_from`. Call this after a change, before any reply is sent."""
+        health = self._node.recovery.health
+        if self._directory is not None:
+            health.persisted_unapplied_from = health.unapplied_from
             try:
-                UNAPPLIED.write(self._directory, unapplied_from)
+                UNAPPLIED.write(self._directory, health.unapplied_from)
             except StorageError as error:
                 self._fatal(error)
 

@@ -247,10 +247,14 @@ def test_snapshot_reclaims_space_after_failed_compaction(bench: Bench) -> None:
 
 @pytest.mark.parametrize(("interval_bytes", "is_urgent"), [(1 << 30, False), (100_000, True)])
 def test_slices_get_longer_only_while_log_grows_too_fast(
-    bench: Bench, monkeypatch: pytest.MonkeyPatch, interval_bytes: int, is_urgent: bool
+    request: pytest.FixtureRequest,
+    monkeypatch: pytest.MonkeyPatch,
+    interval_bytes: int,
+    is_urgent: bool,
 ) -> None:
     """In simulated time, a chunk takes 1 ms, and each turn takes 10 ms and logs 60 kB."""
     monkeypatch.setattr(limits, "SNAPSHOT_LOG_BYTES_MIN", interval_bytes)
+    bench: Bench = request.getfixturevalue("bench")  # a node reads the limit when it starts
     now_ms, chunks, turns = 0, iter([b"chunk"] * 60), 0
     clock = SimpleNamespace(monotonic=lambda: now_ms / 1000)
     monkeypatch.setattr(snapshot_job, "time", clock)
