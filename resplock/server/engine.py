@@ -41,7 +41,7 @@ from resplock.raft.entries import Configuration, Entry, HardState, Member, Snaps
 from resplock.raft.log_reports import LogReport
 from resplock.raft.messages import Message
 from resplock.raft.ready import Ready
-from resplock.server.clocks import now_ms, unix_ms
+from resplock.server.clocks import now_ms, now_ns, unix_ms
 from resplock.server.disk.log import Log
 from resplock.server.disk.snapshot_job import SnapshotJob
 from resplock.server.peers import Peers
@@ -161,10 +161,15 @@ class Engine(TurnIO):
         self._loop = asyncio.get_running_loop()
         self._scheduled = False
         self._turn_start_ns = 0
+        self._turn_ms = 0
+        """`_turn_start_ns` in milliseconds."""
+        self._turn_unix_ms = 0
+        """The wall clock, as read by the first turn of that millisecond."""
         self._is_serving = False
         """Whether the engine is between `start` and `stop`. At other times, every sync blocks."""
         # Bound once, so that a turn does not create these method objects again.
         self._wake_callback: Callable[[], None] = self._wake_after_sync
+        self._call_soon: Callable[[Callable[[], None]], object] = self._loop.call_soon
         self._next_turn: Callable[[], None] = self._turn
         self._is_late_callback: Callable[[], bool] = self._is_late
         self._apply_deadline_ns = 0
@@ -231,7 +236,7 @@ class Engine(TurnIO):
         """Schedule a turn, which runs after all readable sockets have been read."""
         if not self._scheduled:
             self._scheduled = True
-            self._loop.call_soon(self._next_turn)
+            self._call_soon(self._next_turn)
 
     # --- PeerEvents ------------------------------------------------------------------------------
 
@@ -344,7 +349,7 @@ class Engine(TurnIO):
         # A message that waits for a sync, such as a pre-vote, often finds nothing to write.
         if self.log.is_synced:
             return True
-        if self._is_serving and not self.node.pacing.should_sync_inline(now_ms()):
+        if self._is_serving and not self.node.pacing.should_sync_inline(self._turn_ms):
             self.log.start_sync(self._wake_callback)
             return False
         self.log.sync()
@@ -445,7 +450,7 @@ class Engine(TurnIO):
                 except Exception:
                     logger.exception("failed to deliver a reply")
                     client.abort()
-        end_ns = monotonic_ns()
+        end_ns = now_ns()
         turn_ns = end_ns - self._turn_start_ns
         commit_ns = self.latencies.record_completed(node.resolved, end_ns)
         slow_ns = self.observer.slow_ns
@@ -576,11 +581,14 @@ class Engine(TurnIO):
 
     def _run_turn(self) -> None:
         node = self.node
-        self._turn_start_ns, stamp_ms = monotonic_ns(), now_ms()
+        self._turn_start_ns = now_ns()
+        stamp_ms = self._turn_start_ns // 1_000_000
+        if stamp_ms != self._turn_ms:
+            self._turn_ms, self._turn_unix_ms = stamp_ms, unix_ms()
         try:
             for peer_id in self.peers.congested_peers():
                 node.link_congested(peer_id)
-            self._driver.propose(stamp_ms, unix_ms())
+            self._driver.propose(stamp_ms, self._turn_unix_ms)
             self.latencies.record_started(node.proposals.added, self._turn_start_ns)
             self._driver.complete()
         except Exception as error:

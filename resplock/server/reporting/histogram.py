@@ -24,7 +24,8 @@ class DurationHistogram:
         """Record one call's duration."""
         self.calls += 1
         self.total_ns += duration_ns
-        self._buckets[(duration_ns // 1000).bit_length()] += 1
+        bits = (duration_ns // 1000).bit_length()
+        self._buckets[bits] = self._buckets[bits] + 1  # mypyc compiles `+=` to a generic addition
 
     def histogram(self) -> dict[int, int]:
         """Return cumulative call counts by exclusive upper bound in microseconds, omitting empty buckets."""

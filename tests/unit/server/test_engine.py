@@ -102,6 +102,7 @@ class Bench:
         self.log = FakeLog(server, self.events)
         self.node = server.node
         monkeypatch.setattr(engine_module, "now_ms", lambda: self.now_ms)
+        monkeypatch.setattr(engine_module, "now_ns", lambda: self.now_ms * 1_000_000)
         monkeypatch.setattr(engine_module, "unix_ms", lambda: 1_800_000_000_000 + self.now_ms)
         monkeypatch.setattr(engine_module, "SnapshotJob", lambda *_: self.snapshots)
         monkeypatch.setattr(engine_module, "SnapshotTransfers", lambda *_: None)

@@ -36,6 +36,7 @@ def test_leader_syncs_only_user_change_before_it_replies(
         leader.write(hard_state, tuple(entries))
 
     monkeypatch.setattr(engine_module, "now_ms", lambda: leader.now_ms)
+    monkeypatch.setattr(engine_module, "now_ns", lambda: leader.now_ms * 1_000_000)
     monkeypatch.setattr(engine_module, "unix_ms", lambda: leader.unix_ms)
     monkeypatch.setattr(engine_module, "SnapshotJob", lambda *_: FakeSnapshots())
     monkeypatch.setattr(engine_module, "SnapshotTransfers", lambda *_: None)
