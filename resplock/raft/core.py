@@ -241,12 +241,13 @@ class RaftCore(Replica):
         """Process a message from a peer. Never raises, regardless of the message's content."""
         if message.to_id != self.id or message.from_id == self.id:
             return
+        term = message.term
         # Only a corrupt term is this far ahead. Adopting it could exhaust the cluster's terms.
-        if message.term > self.term + TERM_JUMP_MAX:
+        if term > self.term + TERM_JUMP_MAX:
             return
-        if message.term == self.term or isinstance(message, PreVoteRequest):
+        if term == self.term or isinstance(message, PreVoteRequest):
             self._handle(message)  # a pre-vote asks about the next term
-        elif message.term > self.term:
+        elif term > self.term:
             self._step_later_term(message)
         else:
             self.step_earlier_term(message)
@@ -516,7 +517,7 @@ class RaftCore(Replica):
             committed=committed,
             reads=reads,
             reads_lost=lost,
-            snapshot_requests=tuple(self.snapshot_requests),
+            snapshot_requests=tuple(self.snapshot_requests) if self.snapshot_requests else (),
         )
         self.installed = None
         self.snapshot_requests.clear()

@@ -16,6 +16,7 @@ acknowledged.
 
 import enum
 from collections import deque
+from typing import final
 
 from resplock.types import Index, NodeId
 
@@ -28,6 +29,7 @@ class PeerState(enum.Enum):
     SNAPSHOT = "snapshot"
 
 
+@final
 class InflightWindow:
     """The in-flight AppendRequests to one follower, oldest first, limited in count and in bytes.
 
@@ -67,6 +69,7 @@ class InflightWindow:
         self.bytes = 0
 
 
+@final
 class Progress:
     """The leader's view of one follower or learner."""
 

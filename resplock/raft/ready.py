@@ -18,6 +18,7 @@ Readys, but none with `sync`. Their writes, and the messages that depend on them
 
 from typing import final
 
+from resplock.compiled import mypyc_attr
 from resplock.raft.entries import Entry, HardState, SnapshotMeta
 from resplock.raft.messages import Message
 from resplock.types import Index, NodeId
@@ -37,6 +38,7 @@ class ReadState:
 
 
 @final
+@mypyc_attr(acyclic=True, free_list_len=1)
 class Ready:
     """One batch of work for the runtime. The module docstring specifies the processing order."""
 

@@ -10,7 +10,6 @@ take a `Replica`. All role and configuration changes go through this module. Inv
 
 import random
 from collections import deque
-from collections.abc import Iterable
 from typing import Final
 
 from resplock.limits import ELECTION_BACKOFFS_MAX
@@ -308,13 +307,14 @@ class Replica:
             return []
         return [peer.id for peer in self.voting_peers if peer.leased_round < peer.acked_round]
 
-    def quorum_value(self, own: int, peer_values: Iterable[int]) -> int:
+    def quorum_value(self, own: int, values: list[int]) -> int:
         """Return the largest value that a quorum of voters has reached.
 
         own: this server's value, which counts only if it is a voter.
-        peer_values: the values of `voting_peers`.
+        values: the values of `voting_peers`. The list is modified.
         """
-        values = [*peer_values, own] if self.is_voter else [*peer_values]
+        if self.is_voter:
+            values.append(own)
         values.sort()
         return values[-self.membership.quorum]
 

@@ -122,14 +122,15 @@ def _can_defer_appends(replica: Replica, progress: Progress) -> bool:
     This requires that the eager followers form a quorum with the leader, and that no leadership transfer is
     in progress. Appends to a learner are never deferred, because its lag decides when it is promoted.
     """
+    eager, down = replica.eager_followers, replica.links_down
     return (
         replica.quorum_first
         and not replica.lazy_appends_due
-        and progress.id not in replica.eager_followers
+        and progress.id not in eager
         and progress.state is PeerState.REPLICATE
         and replica.transferee is None
-        and len(replica.eager_followers - replica.links_down) >= replica.membership.quorum - 1
-        and progress.id in replica.membership.voter_ids
+        and len(eager - down if down else eager) >= replica.membership.quorum - 1
+        and any(peer is progress for peer in replica.voting_peers)
     )
 
 
@@ -139,7 +140,7 @@ def followers_are_quorum(replica: Replica) -> bool:
     # With `quorum_first`, the eager followers are one short of a quorum by design.
     if replica.quorum_first or len(peers) < quorum:
         return False
-    return sum([is_reachable(replica, peer) for peer in peers]) >= quorum
+    return sum(is_reachable(replica, peer) for peer in peers) >= quorum
 
 
 # --- transfers (see `leadership_transfer`) --------------------------------------------------------
@@ -246,7 +247,7 @@ def _send_appends(replica: Replica, progress: Progress) -> None:
     log, sent_bytes = replica.log, 0
     while not progress.is_paused and progress.needs_append(log.last_index):
         # Reading a whole window from disk can outlast an election timeout. Each reply schedules more.
-        if sent_bytes >= limits.CATCH_UP_BYTES_PER_READY and progress.next_index < log.tail_first:
+        if progress.next_index < log.tail_first and sent_bytes >= limits.CATCH_UP_BYTES_PER_READY:
             return
         prev_index = Index(progress.next_index - 1)
         prev_term = log.term_at(prev_index)
@@ -257,7 +258,7 @@ def _send_appends(replica: Replica, progress: Progress) -> None:
             return
         _send_append(replica, progress, prev_term, entries)
         last = Index(entries[-1].last) if entries else prev_index
-        size = sum(map(entry_bytes, entries))
+        size = sum(entry_bytes(entry) for entry in entries)
         progress.on_sent(last, size)
         sent_bytes += size
 
@@ -517,7 +518,7 @@ def quorum_match_index(replica: Replica) -> Index:
     """Return the highest index that is durable on a quorum."""
     if replica.is_voter and not replica.voting_peers:
         return replica.log.stable_index
-    matches = [peer.match_index for peer in replica.voting_peers]
+    matches: list[int] = [peer.match_index for peer in replica.voting_peers]
     return Index(replica.quorum_value(replica.log.stable_index, matches))
 
 

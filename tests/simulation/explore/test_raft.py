@@ -57,7 +57,7 @@ def test_search_detects_leader_that_counts_unsynced_entries(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     def quorum_match_index(replica: Replica) -> int:
-        matches = [peer.match_index for peer in replica.voting_peers]
+        matches: list[int] = [peer.match_index for peer in replica.voting_peers]
         return replica.quorum_value(replica.log.written_index, matches)
 
     monkeypatch.setattr(replication, "quorum_match_index", quorum_match_index)

@@ -180,7 +180,7 @@ def leader_counts_own_unwritten_entries(patch: Patch) -> None:
     """Pitfall 2: entries that only the followers have synced are committed."""
 
     def majority_match(replica: Replica) -> Index:
-        matches = (peer.match_index for peer in replica.voting_peers)
+        matches: list[int] = [peer.match_index for peer in replica.voting_peers]
         return Index(replica.quorum_value(replica.log.last_index, matches))
 
     patch.setattr(replication, "quorum_match_index", majority_match)
@@ -191,7 +191,7 @@ def leader_counts_own_unsynced_entries(patch: Patch) -> None:
     """Pitfall 2: the leader counts its unsynced entries, so a crash can lose committed ones."""
 
     def majority_match(replica: Replica) -> Index:
-        matches = (peer.match_index for peer in replica.voting_peers)
+        matches: list[int] = [peer.match_index for peer in replica.voting_peers]
         return Index(replica.quorum_value(replica.log.written_index, matches))
 
     patch.setattr(replication, "quorum_match_index", majority_match)
