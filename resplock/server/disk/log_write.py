@@ -6,12 +6,14 @@ I/O layer. The event loop collects the changes. `run` may then execute in anothe
 from time import monotonic_ns
 from typing import final
 
+from resplock.compiled import mypyc_attr
 from resplock.raft.entries import HardState
 from resplock.server.disk.rocks import Rocks, new_batch
 from resplock.server.disk.vote_and_mark import MarkFile, VoteFile
 
 
 @final
+@mypyc_attr(acyclic=True)
 class LogWrite:
     """One atomic RocksDB batch, and the writes to the vote and mark files that must precede it."""
 

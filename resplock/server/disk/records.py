@@ -23,8 +23,9 @@ substitution that is derived from a secret random salt (`Scrambler`).
 """
 
 import hashlib
+import struct
 from functools import lru_cache
-from typing import Final, NamedTuple
+from typing import Final, NamedTuple, final
 from zlib import crc32
 
 import msgspec
@@ -57,7 +58,8 @@ class Record(NamedTuple):
     entry: Entry
 
 
-_encoder = msgspec.msgpack.Encoder()
+_encode: Final = msgspec.msgpack.Encoder().encode
+_pack_entry_header: Final = struct.Struct(f">cI{SALT_BYTES}s").pack
 _record_decoder = msgspec.msgpack.Decoder(tuple[Natural, Entry])
 _hard_state_decoder = msgspec.msgpack.Decoder(HardState)
 
@@ -67,6 +69,7 @@ def entry_key(last: int) -> bytes:
     return b"e" + last.to_bytes(8, "big")
 
 
+@final
 class Scrambler:
     """The byte substitution that scrambles the entries written by one process."""
 
@@ -113,9 +116,9 @@ def _verify_checksum(key: bytes, value: bytes, what: str) -> memoryview:
 def encode_entry(entry: Entry, previous_term: int, scrambler: Scrambler) -> tuple[bytes, bytes]:
     """Return the key and the value of an entry."""
     key = entry_key(entry.last)
-    body = _encoder.encode((previous_term, entry)).translate(scrambler.table)
-    crc = crc32(body, crc32(key + scrambler.head))
-    return key, b"".join((_FORMAT_2, crc.to_bytes(_CRC_BYTES, "big"), scrambler.salt, body))
+    body = _encode((previous_term, entry)).translate(scrambler.table)
+    crc = crc32(key + scrambler.head + body)  # the copy costs less than a second call
+    return key, _pack_entry_header(_FORMAT_2, crc, scrambler.salt) + body
 
 
 def decode_entry(key: bytes, value: bytes) -> Record:
@@ -140,7 +143,7 @@ def decode_entry(key: bytes, value: bytes) -> Record:
 
 def encode_hard_state(hard_state: HardState) -> bytes:
     """Return the value under HARD_STATE_KEY."""
-    return _add_checksum(HARD_STATE_KEY, _FORMAT_1, _encoder.encode(hard_state))
+    return _add_checksum(HARD_STATE_KEY, _FORMAT_1, _encode(hard_state))
 
 
 def decode_hard_state(value: bytes) -> HardState:
