@@ -9,7 +9,7 @@ therefore overridden here, and its components are replaced with read-only views.
 """
 
 from collections.abc import Callable, Sequence
-from typing import Any, Final, cast, override
+from typing import Any, cast, override
 
 from resplock import limits
 from resplock.operations import (
@@ -38,9 +38,6 @@ from resplock.state.store import Slot
 from resplock.state.table import LockTable
 from resplock.state.undo import Savepoint
 from resplock.types import LockName, TimestampMs
-
-DRY_RUN_OPERATIONS: Final = frozenset({Acquire, AcquireExtended, SetString, AcquireAll, Eval})
-"""The operation types that may have no effect because a lock is held."""
 
 
 class WouldChange(Exception):

@@ -31,7 +31,7 @@ from resplock.node.requests.reads import Reads
 from resplock.node.submissions import source_of
 from resplock.operations import Answer
 from resplock.raft.core import RaftCore
-from resplock.state.dry_run import DRY_RUN_OPERATIONS, DryRun, is_likely_rejected
+from resplock.state.dry_run import DryRun, is_likely_rejected
 from resplock.state.table import LockTable
 from resplock.types import TimestampMs
 
@@ -41,7 +41,7 @@ class ContendedFastPath:
     """Rejects tries on the leader, and counts the rejections that the replicated totals still lack."""
 
     __slots__ = (
-        "_contended_ms",
+        "_contended_until_ms",
         "_core",
         "_counted_ms",
         "_dry_run",
@@ -62,8 +62,8 @@ class ContendedFastPath:
         """The replicated time at which `take_uncounted` last reported."""
         self._last_total = 0
         """The total number of rejections at the last check. A change shows that locks are contended."""
-        self._contended_ms = 0
-        """The replicated time of the last known rejection, with or without a log entry."""
+        self._contended_until_ms = 0
+        """The replicated time until which the last known rejection, logged or not, counts as recent."""
         self._table = table
         self._dry_run = DryRun(table)
 
@@ -120,10 +120,10 @@ class ContendedFastPath:
         """
         rejections = self._table.totals.refusals + self.uncounted
         if rejections != self._last_total:
-            self._last_total, self._contended_ms = rejections, stamp_ms
+            self._last_total, self._contended_until_ms = rejections, stamp_ms + limits.CONTENDED_MS
         if len(batch.operations) <= limits.DRY_RUN_ALWAYS_BATCH_MAX:
             return True
-        return stamp_ms - self._contended_ms < limits.CONTENDED_MS
+        return stamp_ms < self._contended_until_ms
 
 
 def fast_path_ranges_of(batch: Batch, pipeline: Pipeline, table: LockTable) -> FastPathRanges:
@@ -133,12 +133,11 @@ def fast_path_ranges_of(batch: Batch, pipeline: Pipeline, table: LockTable) -> F
     start = 0
     operations = batch.operations
     for share, (client, count) in enumerate(batch.clients):
-        operation = operations[start]
         # Only the forwarding node knows its clients' earlier commands, so it has marked the leading tries.
         if type(client) is RemoteBatch:
             if client.fast_path_ranges:
                 ranges += _within_share(client.fast_path_ranges, start, count)
-        elif type(operation) in DRY_RUN_OPERATIONS and is_likely_rejected(table, operation):
+        elif is_likely_rejected(table, operations[start]):
             candidates.append((share, start, count))
         start += count
     if candidates:

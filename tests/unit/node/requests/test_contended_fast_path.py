@@ -173,6 +173,7 @@ def test_leading_rejections_are_omitted_from_entry() -> None:
 def test_fast_rejection_works_when_batch_is_split() -> None:
     server = Server().lead()
     server.do(acquire("a"))
+    server.do(acquire("a", "another"))  # a large batch is searched only after a rejection
     callers = [
         submit(server, acquire("a", "you"), *(acquire(f"{at}-{n}") for n in range(3_000)))
         for at in range(3)

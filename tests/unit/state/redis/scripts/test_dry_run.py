@@ -228,9 +228,7 @@ def test_dry_run_of_random_operation_gives_up_or_matches_apply(level: int) -> No
         stamp_ms += rng.choice((0, 1, 5, 40, 700))
         operation = commands.draw()
         trial.start_entry(TimestampMs(stamp_ms))
-        expected = (
-            trial.try_apply(operation) if type(operation) in dry_run.DRY_RUN_OPERATIONS else None
-        )
+        expected = trial.try_apply(operation)
         if type(operation) is LoggedQuery:  # a GetTtl may have a unit of 0 here
             continue
         (outcome,) = table.apply(index, stamp_ms, [operation])
