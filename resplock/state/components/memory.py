@@ -115,12 +115,11 @@ def waiter_bytes(waiter: QueueEntry) -> int:
     return size + 2 * (owner_bytes + len(waiter.request)) if waiter.request else size
 
 
-def reply_bytes(cached: CachedReply) -> int:
+def reply_bytes(owner: bytes, request: bytes, names: tuple[LockName, ...], outcome: Answer) -> int:
     """Return the estimated size of a cached reply."""
-    size = CACHED_REPLY_OVERHEAD + len(cached.owner) + len(cached.request) + len(cached.name)
-    for name in cached.other_names:
+    size = CACHED_REPLY_OVERHEAD + len(owner) + len(request)
+    for name in names:
         size += len(name)
-    outcome = cached.outcome
     return size if type(outcome) is _GRANTED else size + _outcome_bytes(outcome)
 
 
@@ -155,6 +154,7 @@ class MemoryMeter:
     """
 
     __slots__ = (
+        "_budgeted_size_max",
         "_has_reply_budget",
         "_oversized_reply_bytes",
         "_pressure_bytes",
@@ -176,6 +176,7 @@ class MemoryMeter:
         self.used_bytes = 0
         self.budgeted_reply_bytes = 0
         """The estimated size of the cached replies, each up to limits.BUDGETED_REPLY_BYTES_MAX."""
+        self._budgeted_size_max = limits.BUDGETED_REPLY_BYTES_MAX
         self._reply_budget_bytes = _UNLIMITED
         """How much of `budgeted_reply_bytes` is left out of `used_bytes`."""
         self._has_reply_budget = False
@@ -231,7 +232,7 @@ class MemoryMeter:
 
     def growth_by_replies(self, sizes: list[int]) -> int:
         """Return how much cached replies of these sizes would add to `used_bytes`."""
-        budgeted_bytes = sum([min(size, limits.BUDGETED_REPLY_BYTES_MAX) for size in sizes])
+        budgeted_bytes = sum([min(size, self._budgeted_size_max) for size in sizes])
         return sum(sizes) - budgeted_bytes + self._growth_beyond_budget(budgeted_bytes)
 
     def _growth_beyond_budget(self, size: int) -> int:
@@ -241,7 +242,7 @@ class MemoryMeter:
 
     def count_reply(self, size: int, sign: int) -> None:
         """Add a cached reply if `sign` is 1, or subtract it if `sign` is -1."""
-        budgeted_bytes = min(size, limits.BUDGETED_REPLY_BYTES_MAX)
+        budgeted_bytes = min(size, self._budgeted_size_max)
         self.used_bytes += self._growth_beyond_budget(sign * budgeted_bytes)
         self.budgeted_reply_bytes += sign * budgeted_bytes
         if self._has_reply_budget:
@@ -264,7 +265,7 @@ class MemoryMeter:
 
     def recount_replies(self, sizes: list[int]) -> int:
         """Return how much a cache with replies of these sizes counts as data. For tests only."""
-        budgeted_bytes = sum([min(size, limits.BUDGETED_REPLY_BYTES_MAX) for size in sizes])
+        budgeted_bytes = sum([min(size, self._budgeted_size_max) for size in sizes])
         return sum(sizes) - min(budgeted_bytes, self._reply_budget_bytes)
 
     def restore(self, restored: MemoryLimits) -> None:

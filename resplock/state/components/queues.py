@@ -199,10 +199,9 @@ class WaitQueues:
     def has_request(self, owner: bytes, request: bytes) -> bool:
         """Return whether one of an owner's waiters has this REQUEST ID."""
         # Most owners have no waiter, which spares building the key.
-        return (
-            self.by_owner.count(owner) > 0
-            and self._by_request.count(request_key(owner, request)) > 0
-        )
+        if not self.entries or not self.by_owner.count(owner):
+            return False
+        return self._by_request.count(request_key(owner, request)) > 0
 
     def front(self, name: LockName) -> QueueEntry | None:
         """Return the waiter at the head of a lock's queue, or None if the queue is empty."""

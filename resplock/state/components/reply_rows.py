@@ -46,6 +46,11 @@ class ReplyRows:
         self._links.append(Links())
         return self._links[-1]
 
+    @property
+    def used_count(self) -> int:
+        """The number of rows that have ever been used, including row 0."""
+        return len(self._packed)
+
     def get(self, row: Row) -> CachedReply:
         return unpack_reply(self._packed[row])
 
@@ -56,7 +61,7 @@ class ReplyRows:
         else:
             row = len(self._packed)
             self._packed.append(b"")
-            if row == len(self.sizes):
+            if len(self._packed) > len(self.sizes):
                 self.sizes.extend(_NEW_ROWS)
                 for links in self._links:
                     links.add_rows(_NEW_ROWS)
@@ -149,7 +154,7 @@ class RowsByUser:
 
     def add(self, user: Any, row: Row) -> int:
         """Add a user's newest row. Return how many rows have joined its queue: none, this one, or all."""
-        if row == len(self._queue_of):
+        if len(self._queue_of) < self._rows.used_count:
             self._queue_of.append(None)
         if (queue := self.queues.get(user)) is not None:
             self._enqueue(queue, row)

@@ -6,7 +6,10 @@ are numbered from 1, and 0 means none. The numbers are local to a replica, so no
 
 from array import array
 from collections.abc import Iterator
-from typing import Any, Final, final
+from typing import TYPE_CHECKING, Any, Final, final
+
+if TYPE_CHECKING:
+    from mypy_extensions import i64  # half of all hash values are too large for an unboxed `int`
 
 type Row = Any
 """An integer. If it were typed as one, the compiled build would allocate a copy for each array access."""
@@ -102,7 +105,7 @@ class HashIndex:
         self._mask = _CHAINS_MIN - 1
         self._count = 0
 
-    def find(self, hashed: int) -> list[Row]:
+    def find(self, hashed: i64) -> list[Row]:
         """Return the rows with this hash value, in the order in which they were added."""
         hashed &= _HASH_MASK
         rows: list[Row] = []
@@ -113,7 +116,7 @@ class HashIndex:
             row = self._next[row]
         return rows
 
-    def add(self, hashed: int, row: Row) -> bool:
+    def add(self, hashed: i64, row: Row) -> bool:
         """Add a row. Return False if it is alone in its chain, and so has a hash value of its own."""
         self._count += 1
         if 2 * self._count > self._mask:
@@ -131,8 +134,9 @@ class HashIndex:
     def _grow(self) -> None:
         heads, self._heads = self._heads, array("I", [0]) * (len(self._heads) * _GROWTH_FACTOR)
         self._mask = len(self._heads) - 1
-        for head in heads:
-            rows, row = [], head
+        for head in filter(None, heads):
+            rows: list[Row] = []
+            row = head
             while row:
                 rows.append(row)
                 row = self._next[row]

@@ -188,7 +188,7 @@ def reply_budget_ignores_memory_limit(patch: Patch) -> None:
 def large_replies_are_not_data(patch: Patch) -> None:
     """I56: a few large replies fill the budget, and with it every snapshot."""
     for method in (MemoryMeter.count_reply, MemoryMeter.recount_replies):
-        edit_source(patch, method, "limits.BUDGETED_REPLY_BYTES_MAX", "size")
+        edit_source(patch, method, "self._budgeted_size_max", "size")
 
 
 @mutant_with(**_FENCED)

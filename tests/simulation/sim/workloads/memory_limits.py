@@ -11,6 +11,7 @@ effect, so they remain.
 import dataclasses
 from collections import Counter
 from collections.abc import Sequence
+from functools import cached_property
 from typing import TYPE_CHECKING, Any
 
 from msgspec.structs import replace
@@ -160,9 +161,6 @@ class MemoryLimitScenario:
         self._sizes = simulation.knobs.memory_limits
         self._rng = simulation.world.rng("memory limit faults")
         self._coverage = simulation.coverage
-        self._shadow = LockTable()
-        if "corrupt" in simulation.knobs.faults:
-            canary.set_key(self._shadow)  # it counts toward the replicas' estimates
         self._logged: dict[NodeId, ops.NodeMemoryLimit] = {}
         self._voters_since_logged: set[NodeId] = set()
         """The nodes that have been voters ever since the limits were last logged. Any other node may lose
@@ -181,6 +179,14 @@ class MemoryLimitScenario:
         self._probe_results: list[ops.Result] = []
         self.reply_lead_ms = 0
         """How early cached replies expire in the current entry."""
+
+    @cached_property
+    def _shadow(self) -> LockTable:
+        """The scenario's own replica. It reads limits when it is created, so that waits for the run."""
+        shadow = LockTable()
+        if "corrupt" in self._simulation.knobs.faults:
+            canary.set_key(shadow)  # it counts toward the replicas' estimates
+        return shadow
 
     def limit_of(self, id: NodeId) -> MemoryLimit | None:
         """Return the initial limit of a node."""

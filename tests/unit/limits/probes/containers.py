@@ -10,7 +10,7 @@ from resplock.resp import validation
 from resplock.resp.repeated_command import RepeatedCommand, cache_template
 from resplock.state.components import sorted_slots
 from resplock.state.components.collections import ELEMENT_BYTES
-from resplock.state.components.reply_cache import ReplyCache, connection_key
+from resplock.state.components.reply_cache import ReplyCache, _connection_keys, connection_key
 from resplock.state.containers.interning import Interner
 from resplock.state.containers.run_sort import IncrementalSort
 from resplock.state.containers.sorted_list import SortedList
@@ -122,10 +122,10 @@ def owner_has_no_queue(n: int) -> bool:
 
 @probe("state.components.reply_cache._CONNECTION_KEYS_MAX")
 def connection_keys_are_cached(n: int) -> bool:
-    connection_key.cache_clear()
+    _connection_keys.clear()
     for port in range(n):
         assert connection_key(b"user\0name\0host:%d" % port) == crc32(b"host:%d" % port)
-    return connection_key.cache_info().currsize == n
+    return len(_connection_keys) == n
 
 
 @probe("REQUESTS_EVICTED_TOGETHER")
