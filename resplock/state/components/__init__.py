@@ -10,6 +10,7 @@ Pure. No component imports the store. Modules marked "derived" hold state that i
     queues.py         the wait queue of each lock (derived, except for the waiter records)
     collections.py    the elements of hashes, sets, sorted sets and lists
     blocked_pops.py   clients blocked in BLPOP and similar commands, and their pending deliveries
+    pop_records.py    the records of those waits and deliveries
     sorted_slots.py   the names of each hash slot in order, for LOCK.LIST and SCAN (derived)
     token_keys.py     Redisson's token keys, oldest first (derived)
     reply_cache.py    cached replies that make REQUEST IDs idempotent

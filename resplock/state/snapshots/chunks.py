@@ -10,8 +10,8 @@ import msgspec
 from msgspec.structs import astuple
 
 from resplock.operations import AcquireOptions, ClientId, ExtendedOptions, User
-from resplock.state.components.blocked_pops import BlockedPop, Delivery
 from resplock.state.components.memory_limits import MemoryLimits
+from resplock.state.components.pop_records import BlockedPop, Delivery
 from resplock.state.components.records import (
     CachedReply,
     CollectionPart,

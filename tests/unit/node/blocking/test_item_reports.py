@@ -20,7 +20,7 @@ from resplock.operations import (
     ReportDeliveries,
     WaitEnded,
 )
-from resplock.state.components.blocked_pops import Delivery
+from resplock.state.components.pop_records import Delivery
 from tests.unit.node.blocking.waiters_harness import (
     INCARNATION,
     N1,
