@@ -28,13 +28,10 @@ class Interner:
 
     def intern(self, value: Any) -> Any:
         """Intern a value: return the canonical object that equals it."""
-        known = self._values.get(value)
-        if known is not None:
-            return known
-        if len(self._values) >= self._capacity:
-            self._values.clear()
-        self._values[value] = value
-        return value
+        known = self._values.setdefault(value, value)
+        if len(self._values) > self._capacity:
+            self._values = {value: value}
+        return known
 
 
 @final

@@ -39,12 +39,10 @@ class MultiMap[Key, Member: Sortable]:
         return self._members.keys()
 
     def add(self, key: Key, member: Member) -> None:
-        members = self._members.get(key)
-        if members is None:
-            self._members[key] = member
-        elif isinstance(members, dict):
+        members = self._members.setdefault(key, member)
+        if isinstance(members, dict):
             members[member] = None
-        elif members != member:
+        elif members is not member and members != member:
             self._members[key] = untracked({members: None, member: None})
 
     def remove(self, key: Key, member: Member) -> None:

@@ -48,6 +48,8 @@ class Timers[Name: (LockName, int)]:
         "_first_wheel_bucket",
         "_heap",
         "_nonempty_buckets",
+        "_recent_bucket",
+        "_recent_number",
     )
 
     def __init__(self, deadline_of: Callable[[Name], int]) -> None:
@@ -58,6 +60,9 @@ class Timers[Name: (LockName, int)]:
         self._bucket_heap: list[int] = []  # a heap of the buckets' numbers
         self._heap: list[tuple[int, Name]] = []  # a heap
         self._first_wheel_bucket = 0  # buckets below this number were moved to the heap
+        self._recent_number = -1
+        self._recent_bucket: dict[Name, int] = {}
+        """The latest result of `_bucket`. Consecutive timers usually share a bucket."""
 
     def detach(self) -> None:
         """Drop `deadline_of`, which refers to the owner of these timers. They cannot be used afterward."""
@@ -73,20 +78,27 @@ class Timers[Name: (LockName, int)]:
         if bucket_number < self._first_wheel_bucket:
             heappush(self._heap, (deadline_ms, name))
             return
-        bucket = self._buckets.get(bucket_number)
+        bucket = self._bucket(bucket_number)
         if not bucket:
-            # The bucket is new, or was kept after it became empty.
             self._nonempty_buckets += 1
-            if bucket is None:
-                bucket = self._buckets[bucket_number] = untracked({})
-                heappush(self._bucket_heap, bucket_number)
         bucket[name] = deadline_ms & _OFFSET_MASK
+
+    def _bucket(self, number: int) -> dict[Name, int]:
+        """Return a bucket that has not moved to the heap, and create it if needed."""
+        if number != self._recent_number:
+            bucket = self._buckets.get(number)
+            if bucket is None:
+                bucket = self._buckets[number] = untracked({})
+                heappush(self._bucket_heap, number)
+            self._recent_number, self._recent_bucket = number, bucket
+        return self._recent_bucket
 
     def remove(self, name: Name, deadline_ms: int) -> None:
         """Remove the timer for `deadline_ms`. `deadline_of` must already reflect the change."""
-        bucket = self._buckets.get(deadline_ms >> _BUCKET_BITS)
-        if not bucket:
+        bucket_number = deadline_ms >> _BUCKET_BITS
+        if bucket_number < self._first_wheel_bucket:
             return  # the timer is in the heap, where `due` drops it as stale
+        bucket = self._bucket(bucket_number)
         try:
             del bucket[name]
         except KeyError:
@@ -150,6 +162,7 @@ class Timers[Name: (LockName, int)]:
             if names:
                 self._nonempty_buckets -= 1
                 self._push_bucket(bucket_number << _BUCKET_BITS, names)
+            names.clear()  # `_recent_bucket` must not keep them alive
 
     def _push_bucket(self, start_ms: int, names: dict[Name, int]) -> None:
         near = self._heap

@@ -17,12 +17,19 @@ class Prefixes:
     def __init__(self, names: Iterable[bytes] = ()) -> None:
         self.found: set[bytes] = set()
         self._length = _PREFIX_BYTES_MAX
+        self._recent: bytes | None = None
+        """The prefix of the latest name that was cut, which usually covers the next name too."""
         for name in names:
             self.add(name)
 
     def add(self, name: bytes) -> None:
         """Cover one more name or prefix."""
-        self.found.add(name[: self._length])
+        if self._recent is not None and name.startswith(self._recent):
+            return
+        prefix = name[: self._length]
+        self.found.add(prefix)
+        if len(prefix) == self._length:
+            self._recent = prefix
         while len(self.found) > PREFIXES_MAX:
             self._length = length = max([len(each) for each in self.found]) - 1
             self.found = {each[:length] for each in self.found}
