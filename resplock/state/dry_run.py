@@ -374,7 +374,7 @@ class DryRun(LockTable):
         raise WouldChange
 
     @override
-    def remove_plain(self, slot: Slot, name: LockName, lock: Lock, end: str) -> None:
+    def remove_plain(self, slot: Slot, name: LockName, lock: Lock, hold: Hold, end: str) -> None:
         raise WouldChange
 
     @override

@@ -36,6 +36,7 @@ from resplock.operations import (
 from resplock.state.components.backoff import MeanHoldTimes
 from resplock.state.components.blocked_pops import BlockedPops
 from resplock.state.components.collections import Collections
+from resplock.state.components.deadlines import EntryTime
 from resplock.state.components.hold_index import (
     memory_bytes,
     without_shared_blocks,
@@ -54,6 +55,7 @@ from resplock.state.components.memory import (
     KEY_OVERHEAD,
     MemoryMeter,
     hold_bytes,
+    plain_lock_bytes,
 )
 from resplock.state.components.queues import WaitQueues, sort_key
 from resplock.state.components.rates import Rates
@@ -61,7 +63,6 @@ from resplock.state.components.records import (
     FREE_LOCK,
     NO_EXTRA,
     CooldownHold,
-    EntryTime,
     Hold,
     Lock,
     Mode,
@@ -467,38 +468,44 @@ class Store:
 
         The lock is either plain (`Lock.extra` is None) or a collection key, which is not indexed by owner.
         """
+        hold = lock.holds[0]
+        owner = hold.owner
+        if lock.extra is None:
+            self.owners.add(owner, name)
+            size = plain_lock_bytes(name, owner, hold.metadata)
+        else:
+            size = lock_bytes(name, lock)
+        self._add_key(slot, name, lock, owner, lock.next_deadline_ms, size)
+
+    def _add_key(
+        self, slot: Slot, name: LockName, lock: Lock, owner: bytes, deadline_ms: int, size: int
+    ) -> None:
+        """Finish `add_plain`, given the lock's owner, deadline and `lock_bytes`."""
         slot[name] = lock
         if len(slot) > SMALL_SLOT_MAX:
             self.sorted_slots.on_added(name)
-        if deadline_ms := lock.next_deadline_ms:
+        if deadline_ms:
             self.timers.add(name, deadline_ms)
         else:
             self.persistent_by_db[name[0]] += 1
             self.token_keys.on_changed(name, None, lock)
-        hold = lock.holds[0]
-        owner, is_plain = hold.owner, lock.extra is None
-        if is_plain:
-            self.owners.add(owner, name)
-        if is_plain and not hold.metadata:  # `lock_bytes`, inlined for the hot path
-            self.memory.used_bytes += _PLAIN_OVERHEAD + len(name) + len(owner)
-        else:
-            self.memory.used_bytes += lock_bytes(name, lock)
+        self.memory.used_bytes += size
         self.locks_by_db[name[0]] += 1
         if self.journal is not None:
             self.journal.hold_granted(name, owner)
 
-    def remove_plain(self, slot: Slot, name: LockName, lock: Lock, end: str) -> None:
+    def remove_plain(self, slot: Slot, name: LockName, lock: Lock, hold: Hold, end: str) -> None:
         """Remove a lock that `add_plain` could have added. `end` tells the journal how its hold ends."""
         if deadline_ms := lock.next_deadline_ms:
             self.timers.remove(name, deadline_ms)
         else:
             self.persistent_by_db[name[0]] -= 1
-        hold = lock.holds[0]
-        owner, is_plain = hold.owner, lock.extra is None
+        mode = lock.mode
+        is_plain = mode is Mode.EXCLUSIVE
         if is_plain:
+            owner = hold.owner
             self.owners.remove(owner, name)
-        if is_plain and not hold.metadata:
-            self.memory.used_bytes -= _PLAIN_OVERHEAD + len(name) + len(owner)
+            self.memory.used_bytes -= plain_lock_bytes(name, owner, hold.metadata)
         else:
             self.memory.used_bytes -= lock_bytes(name, lock)
         if not (is_plain and deadline_ms):
@@ -508,7 +515,7 @@ class Store:
             self.sorted_slots.on_removed(name)
         self.locks_by_db[name[0]] -= 1
         if self.journal is not None:
-            self.journal.hold_ended(name, hold, lock.mode, end, b"")
+            self.journal.hold_ended(name, hold, mode, end, b"")
 
     def add_waiter(self, waiter: QueueEntry) -> None:
         """Add a new waiter to the queues of its locks."""

@@ -5,7 +5,7 @@ Pure. No component imports the store. Modules marked "derived" hold state that i
     records.py        the immutable records of locks, holds and waiters
     lock_updates.py   the functions that derive a lock's next record
     modes.py          the modes of a lock
-    deadlines.py      comparisons of times in which 0 means never
+    deadlines.py      an entry's time, and comparisons of times in which 0 means never
     hold_index.py     an index by owner and expiry, for locks with many holds
     queues.py         the wait queue of each lock (derived, except for the waiter records)
     collections.py    the elements of hashes, sets, sorted sets and lists

@@ -84,6 +84,11 @@ def _metadata_bytes(metadata: Metadata) -> int:
     return total
 
 
+def plain_lock_bytes(name: LockName, owner: bytes, metadata: Metadata) -> int:
+    """Return the estimated size of a plain lock: its key and its hold."""
+    return KEY_OVERHEAD + len(name) + HOLD_OVERHEAD + len(owner) + _metadata_bytes(metadata)
+
+
 def hold_bytes(hold: Hold) -> int:
     """Return the estimated size of a hold."""
     size = HOLD_OVERHEAD + len(hold.owner) + _metadata_bytes(hold.metadata)

@@ -85,10 +85,10 @@ def _expire_first_lock(store: Store, due: tuple[int, LockName], index: int) -> i
 
 def expire_plain(store: Store, slot: Slot, name: LockName, lock: Lock) -> None:
     """Expire the hold of a plain lock, which by definition has no waiters."""
-    store.remove_plain(slot, name, lock, "expired")
+    hold = lock.holds[0]
+    store.remove_plain(slot, name, lock, hold, "expired")
     store.totals.expired += 1
     if store.collects_events or store.watched:
-        hold = lock.holds[0]
         store.add_event("expired", name, hold.owner, hold.version)
 
 

@@ -188,7 +188,7 @@ def _release_last_hold(store: Store, operation: Eval, index: int) -> bool:
     if element is None or element.value != b"1" or len(found) > 1:
         return False
     hold = lock.holds[0]
-    store.remove_plain(slot, name, lock, "released")
+    store.remove_plain(slot, name, lock, hold, "released")
     store.collections.remove(name)
     store.hold_times.observe(name, store.clock_ms - hold.acquired_ms)
     store.totals.releases += 1

@@ -17,7 +17,7 @@ def set_key(table: LockTable, value: bytes = ORIGINAL, name: LockName = NAME) ->
     slot = table.locks.writable(name)
     before = slot.get(name)
     if before is not None:
-        table.remove_plain(slot, name, before, "deleted")
+        table.remove_plain(slot, name, before, before.holds[0], "deleted")
     table.add_plain(slot, name, plain_lock(Hold(value, 0, 0, 0, 0, 0, 0)))
 
 
