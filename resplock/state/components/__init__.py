@@ -4,6 +4,7 @@ Pure. No component imports the store. Modules marked "derived" hold state that i
 
     records.py        the immutable records of locks, holds and waiters
     lock_updates.py   the functions that derive a lock's next record
+    hold_updates.py   the functions that create a hold's record, or derive its next one
     modes.py          the modes of a lock
     deadlines.py      an entry's time, and comparisons of times in which 0 means never
     hold_index.py     an index by owner and expiry, for locks with many holds

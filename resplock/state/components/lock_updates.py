@@ -5,6 +5,7 @@ Pure. These functions are separate from `records`, because a module that defines
 
 from array import array
 from collections.abc import Sequence
+from typing import Any
 
 from msgspec.structs import replace
 
@@ -25,8 +26,15 @@ from resplock.state.components.records import (
     LockExtra,
     Mode,
     SemaphoreSlots,
-    plain_lock,
 )
+
+
+def plain_lock(hold: Hold) -> Lock:
+    """Return a plain lock with this hold."""
+    untyped: Any = (
+        hold  # the two share the deadline, which the compiled build would copy as an `int`
+    )
+    return Lock((hold,), untyped.deadline_ms)
 
 
 def with_indexes(lock: Lock) -> Lock:

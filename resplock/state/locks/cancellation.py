@@ -27,15 +27,9 @@ from msgspec.structs import replace
 
 from resplock import limits
 from resplock import operations as ops
+from resplock.state.components.hold_updates import confirmed, terms_or_none
 from resplock.state.components.memory import OUT_OF_MEMORY
-from resplock.state.components.records import (
-    DEFAULT_TERMS,
-    CachedReply,
-    HoldTerms,
-    Reacquisition,
-    confirmed,
-    terms_or_none,
-)
+from resplock.state.components.records import DEFAULT_TERMS, CachedReply, HoldTerms, Reacquisition
 from resplock.state.locks import releases
 from resplock.state.locks.acquire import expire_and_find_waiter
 from resplock.state.locks.handoffs import promote, unqueue_and_promote

@@ -27,6 +27,7 @@ from resplock.operations import (
 from resplock.state.components.backoff import FREE_LOCK_ADVICE
 from resplock.state.components.deadlines import longer_time
 from resplock.state.components.hold_index import permits_by_kind
+from resplock.state.components.hold_updates import confirmed, new_hold, renewed, terms_or_none
 from resplock.state.components.lock_updates import next_free_slot, with_hold
 from resplock.state.components.modes import hold_kind, mode_of
 from resplock.state.components.records import (
@@ -39,10 +40,6 @@ from resplock.state.components.records import (
     Mode,
     QueueEntry,
     Reacquisition,
-    confirmed,
-    new_hold,
-    renewed,
-    terms_or_none,
 )
 from resplock.state.legacy import old_locks
 from resplock.state.locks import ties

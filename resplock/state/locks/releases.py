@@ -33,13 +33,14 @@ from resplock.operations import (
     WrongType,
 )
 from resplock.state.components import hold_index
+from resplock.state.components.hold_updates import confirmed
 from resplock.state.components.lock_updates import (
     with_cooldowns,
     with_delay,
     without_cooldown_delay,
     without_due_cooldowns,
 )
-from resplock.state.components.records import NO_EXTRA, CooldownHold, Hold, Lock, Mode, confirmed
+from resplock.state.components.records import NO_EXTRA, CooldownHold, Hold, Lock, Mode
 from resplock.state.legacy import old_locks
 from resplock.state.locks.grants import slot_delay_ms
 from resplock.state.locks.handoffs import expire_waiter, promote

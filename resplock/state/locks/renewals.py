@@ -12,15 +12,10 @@ from resplock import limits
 from resplock import operations as ops
 from resplock.operations import KEEP_TTL, KeepAlive
 from resplock.state.components.deadlines import longer_time
+from resplock.state.components.hold_updates import confirmed, renewed
+from resplock.state.components.lock_updates import plain_lock
 from resplock.state.components.memory import OUT_OF_MEMORY, TERMS_OVERHEAD
-from resplock.state.components.records import (
-    DEFAULT_TERMS,
-    Hold,
-    Lock,
-    confirmed,
-    plain_lock,
-    renewed,
-)
+from resplock.state.components.records import DEFAULT_TERMS, Hold, Lock
 from resplock.state.containers.pieces import run_to_end
 from resplock.state.containers.run_sort import IncrementalSort
 from resplock.state.locks import authorization, releases, ties

@@ -33,14 +33,8 @@ from msgspec.structs import replace
 from resplock import limits
 from resplock.operations import AcquireOptions, Busy, ClientId
 from resplock.operations.senders import untagged_address_of
-from resplock.state.components.records import (
-    DEFAULT_TERMS,
-    Hold,
-    HoldTerms,
-    Mode,
-    QueueEntry,
-    with_other_connections,
-)
+from resplock.state.components.hold_updates import with_other_connections
+from resplock.state.components.records import DEFAULT_TERMS, Hold, HoldTerms, Mode, QueueEntry
 from resplock.state.components.reply_cache import connection_key
 from resplock.state.store import Store
 

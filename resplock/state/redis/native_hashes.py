@@ -15,7 +15,9 @@ from resplock.operations import Eval, HIncrBy, Number, Publish, ScriptReply
 from resplock.redis.data_types import GRAMMARS as WITH_COLLECTIONS
 from resplock.redis.strings import GRAMMARS
 from resplock.state.components.collections import Collection
-from resplock.state.components.records import NO_EXTRA, Element, Lock, Mode, new_hold, plain_lock
+from resplock.state.components.hold_updates import new_hold
+from resplock.state.components.lock_updates import plain_lock
+from resplock.state.components.records import NO_EXTRA, Element, Lock, Mode
 from resplock.state.locks import releases
 from resplock.state.redis import hashes, pubsub
 from resplock.state.redis.keys import key_commands, key_deletion

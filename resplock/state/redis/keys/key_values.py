@@ -17,17 +17,9 @@ from collections.abc import Sequence
 from typing import Final
 
 from resplock import operations as ops
-from resplock.state.components.lock_updates import with_hold
-from resplock.state.components.records import (
-    CooldownHold,
-    Hold,
-    Lock,
-    Mode,
-    confirmed,
-    new_hold,
-    plain_lock,
-    renewed,
-)
+from resplock.state.components.hold_updates import confirmed, new_hold, renewed
+from resplock.state.components.lock_updates import plain_lock, with_hold
+from resplock.state.components.records import CooldownHold, Hold, Lock, Mode
 from resplock.state.locks import releases
 from resplock.state.locks.grants import NO_OPTIONS
 from resplock.state.locks.handoffs import promote, unqueue

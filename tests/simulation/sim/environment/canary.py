@@ -4,7 +4,8 @@ A diverged replica therefore still behaves correctly toward clients. By the end 
 restored the key. In runs with such faults, every state machine starts with the key.
 """
 
-from resplock.state.components.records import Hold, plain_lock
+from resplock.state.components.lock_updates import plain_lock
+from resplock.state.components.records import Hold
 from resplock.state.table import LockTable
 from resplock.types import LockName, lock_name
 
