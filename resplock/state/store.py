@@ -92,7 +92,6 @@ _HOLD_END_EVENTS = ("released", "expired", "broken", "deleted")
 _PLAIN_OVERHEAD: Final = KEY_OVERHEAD + HOLD_OVERHEAD
 _UNBOXED_INTEGER_MAX: Final = 2**61
 """The compiled build compares integers up to this size without allocating, unlike INTEGER_MAX."""
-_FIRST_COLLECTION_MODE: Final = Mode.HASH  # cached: the enum lookup is slow on the hot path
 
 type Slot = dict[LockName, Lock]
 """The locks of one hash slot."""
@@ -107,11 +106,15 @@ def clamp_deadline(time_ms: int) -> int:
 
 def lock_bytes(name: LockName, lock: Lock) -> int:
     """Return the estimated size of a key, without its elements and waiters; see `memory`."""
-    holds, extra = lock.holds, lock.extra
-    if extra is not None and lock.mode >= _FIRST_COLLECTION_MODE:
+    extra = lock.extra
+    if extra is not None and lock.mode >= Mode.HASH:
         return _PLAIN_OVERHEAD + len(name)  # the hold shares its owner with the oldest element
-    size = KEY_OVERHEAD + len(name)
-    size += hold_bytes(holds[0]) if len(holds) == 1 else memory_bytes(holds)
+    size, holds = KEY_OVERHEAD + len(name), lock.holds
+    if isinstance(holds, tuple):
+        for hold in holds:
+            size += hold_bytes(hold)
+    else:
+        size += memory_bytes(holds)
     return size + memory_bytes(extra.cooldowns) if extra is not None and extra.cooldowns else size
 
 
@@ -338,12 +341,14 @@ class Store:
     def put(self, name: LockName, before: Lock | None, after: Lock) -> None:
         """Replace a lock's record, and update its timer and the counts. A free lock is deleted."""
         slot = self.locks.writable(name)
-        after_ms = after.next_deadline_ms
-        before_ms = before.next_deadline_ms if before is not None else 0
+        is_held, after_ms = bool(after.holds), after.next_deadline_ms
+        was_held, before_ms = False, 0
+        if before is not None:
+            was_held, before_ms = bool(before.holds), before.next_deadline_ms
         if (stored := slot.get(name)) is not None:
             self.memory.used_bytes -= lock_bytes(name, stored)
         # A lock without holds is kept for its waiters, cooldown holds or lock-delay.
-        if after.holds or after.extra != NO_EXTRA:
+        if is_held or after.extra != NO_EXTRA:
             slot[name] = after
             self.memory.used_bytes += lock_bytes(name, after)
             # Only a large hash slot has a sorted index to update.
@@ -354,12 +359,10 @@ class Store:
             if len(slot) >= SMALL_SLOT_MAX:
                 self.sorted_slots.on_removed(name)
         self.token_keys.on_changed(name, stored, after)
-        is_held, was_held = bool(after.holds), before is not None and bool(before.holds)
-        self.locks_by_db[name[0]] += is_held - was_held
-        if not before_ms or not after_ms:
-            self.persistent_by_db[name[0]] += (is_held and not after_ms) - (
-                was_held and not before_ms
-            )
+        if is_held != was_held:
+            self.locks_by_db[name[0]] += is_held - was_held
+        if change := (is_held and not after_ms) - (was_held and not before_ms):
+            self.persistent_by_db[name[0]] += change
         if before_ms == after_ms:
             return
         if before_ms:
@@ -382,7 +385,7 @@ class Store:
         self._index_on_close(name, new)
         self.put(name, lock, with_reissued_hold(lock, old, new))
         self.totals.releases += 1
-        self.add_event("released", name, old.owner, old.version)
+        self.add_hold_event("released", name, old)
         self.record_grant(name, new.owner, new.version)
 
     def add_hold(self, name: LockName, before: Lock | None, after: Lock, hold: Hold) -> None:
@@ -392,15 +395,15 @@ class Store:
         if extra is not None and extra.cooldowns and not self.legacy.release_stays_repeatable:
             after = without_repeatable_release(after, hold.owner)
         self.put(name, before, after)
-        self.owners.add(hold.owner, name)
+        owner = hold.owner
+        self.owners.add(owner, name)
         self._index_on_close(name, hold)
-        self.record_grant(name, hold.owner, hold.version)
+        self.record_grant(name, owner, hold.version)
 
     def record_grant(self, name: LockName, owner: bytes, version: int) -> None:
         """Count a new hold or element, emit its `acquired` event, and report it to the journal."""
         self.totals.acquisitions += 1
-        if self.collects_events or self.watched:
-            self.add_event("acquired", name, owner, version)
+        self.add_event("acquired", name, owner, version)
         if self.journal is not None:
             self.journal.hold_granted(name, owner)
 
@@ -433,10 +436,11 @@ class Store:
             if lock.has_waiters:
                 self.journal.queue_changing(name)
             self.journal.holds_ending(name, lock, removed, end, reason)
-        if lock.mode >= Mode.HASH:
+        is_collection = lock.mode >= Mode.HASH
+        if is_collection:
             self.collections.remove(name)
         for hold in removed:
-            if lock.mode < Mode.HASH:  # collections are not in the owner index
+            if not is_collection:  # collections are not in the owner index
                 self.owners.remove(hold.owner, name)
             self._unindex_on_close(name, hold)
         if self.collects_events:
@@ -625,10 +629,7 @@ class Store:
     def add_event(
         self, kind: str, name: LockName, owner: bytes, version: int, reason: bytes = b""
     ) -> None:
-        """Collect an event if `collects_events` is set, and mark a watched key as changed.
-
-        Hot paths call this method only if `collects_events` is set or `watched` is not empty.
-        """
+        """Collect an event if `collects_events` is set, and mark a watched key as changed."""
         if self.watched and kind not in _WAITER_EVENTS:
             self.touch_watched(name)
         if self.collects_events:
@@ -637,6 +638,11 @@ class Store:
             if kind in _HOLD_END_EVENTS:
                 # Redis emits no `del` when a key expires or is overwritten.
                 self._emit_del_event(name, emits_del=kind != "expired" and reason != b"replaced")
+
+    def add_hold_event(self, kind: str, name: LockName, hold: Hold, reason: bytes = b"") -> None:
+        """Call `add_event` for a hold. Its fields are read only if the event has an effect."""
+        if self.collects_events or self.watched:
+            self.add_event(kind, name, hold.owner, hold.version, reason)
 
     def _emit_del_event(self, name: LockName, emits_del: bool) -> None:
         """Emit a `del` event after the last of the holds that ended together, if no hold remains.

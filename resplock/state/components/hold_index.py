@@ -22,6 +22,7 @@ from operator import attrgetter
 from typing import Any, Final, Protocol, final, override
 
 from resplock import limits
+from resplock.state.components.deadlines import earlier_deadline
 
 _NEVER: Final = 1 << 64
 """The end time of a hold that does not expire. It sorts after all others."""
@@ -361,14 +362,13 @@ def _first_version[Item: Indexable](block: _Block[Item]) -> int:
 
 def earliest_end_ms[Item: Indexable](holds: Sequence[Item]) -> int:
     """Return the earliest end time of these holds; 0 if none expires."""
-    first_ms = _NEVER
     if type(holds) is HoldIndex:
         first_ms = _minimum(holds._ends_ms)
-    else:
-        for hold in holds:
-            if 0 < (end_ms := hold.ends_ms) < first_ms:
-                first_ms = end_ms
-    return 0 if first_ms == _NEVER else first_ms
+        return 0 if first_ms == _NEVER else first_ms
+    first_ms = 0
+    for hold in tuple(holds):
+        first_ms = earlier_deadline(first_ms, hold.ends_ms)
+    return first_ms
 
 
 def due[Item: Indexable](holds: Sequence[Item], until_ms: int) -> list[Item]:
@@ -410,7 +410,7 @@ def indexed[Item: Indexable](holds: Sequence[Item]) -> Sequence[Item]:
 def appended[Item: Indexable](holds: Sequence[Item], added: Sequence[Item]) -> Sequence[Item]:
     """Return the holds followed by `added`."""
     if type(holds) is not HoldIndex or len(added) > 1 + len(holds) // _REBUILD_DIVISOR:
-        return indexed((*holds, *added))
+        return indexed(tuple(holds) + tuple(added))
     copy = HoldIndex(holds)
     for hold in added:
         copy._append(hold)
@@ -423,8 +423,7 @@ def replaced[Item: Indexable](holds: Sequence[Item], old: Item, new: Item) -> Se
         copy = HoldIndex(holds)
         copy._replace(holds._key_of(old), new)
         return copy
-    position = holds.index(old)
-    return (*holds[:position], new, *holds[position + 1 :])
+    return _spliced(tuple(holds), old, (new,))
 
 
 def removed[Item: Indexable](holds: Sequence[Item], gone: Sequence[Item]) -> Sequence[Item]:
@@ -434,10 +433,17 @@ def removed[Item: Indexable](holds: Sequence[Item], gone: Sequence[Item]) -> Seq
     if type(holds) is HoldIndex:
         return holds._without([holds._key_of(hold) for hold in gone])
     if len(gone) == 1:
-        position = holds.index(gone[0])
-        return (*holds[:position], *holds[position + 1 :])
+        return _spliced(tuple(holds), gone[0], ())
     versions = {hold.version for hold in gone}
     return tuple([hold for hold in holds if hold.version not in versions])
+
+
+def _spliced[Item: Indexable](
+    holds: tuple[Item, ...], old: Item, new: tuple[Item, ...]
+) -> tuple[Item, ...]:
+    """Return the holds with those in `new` in place of `old`."""
+    position = 0 if holds[0] is old else holds.index(old)
+    return holds[:position] + new + holds[position + 1 :]
 
 
 def split_due[Item: Indexable](

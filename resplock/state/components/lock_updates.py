@@ -121,15 +121,16 @@ def without_holds(
         extra = replace(extra, cooldowns=hold_index.appended(extra.cooldowns, cooldowns))
     if not holds:
         return _without_holder(extra)
-    if lock.mode is Mode.SEMAPHORE:
+    mode = lock.mode
+    if mode is Mode.SEMAPHORE:
         extra = replace(
-            extra, used_permits=extra.used_permits - sum([hold.permits for hold in removed])
+            extra, used_permits=extra.used_permits - sum(hold.permits for hold in removed)
         )
     next_ms = lock.next_deadline_ms
     # Scan the remaining holds only if the earliest deadline may have changed.
     if cooldowns or (next_ms and earliest_end_ms(removed) == next_ms):
-        next_ms = earlier_deadline(earliest_end_ms(holds), extra.cooldown_ends_ms)
-    return _build_lock(holds, next_ms, lock.mode, extra)
+        next_ms = _next_deadline_ms(holds, extra)
+    return _build_lock(holds, next_ms, mode, extra)
 
 
 def _without_holder(extra: LockExtra) -> Lock:
@@ -140,7 +141,7 @@ def _without_holder(extra: LockExtra) -> Lock:
         extra = replace(extra, limit=0, used_permits=0)
     else:
         extra = replace(extra, limit=0, used_permits=0, assigned_slots=0, free_slots=())
-    return _build_lock((), extra.cooldown_ends_ms, Mode.EXCLUSIVE, extra)
+    return _build_lock((), _next_deadline_ms((), extra), Mode.EXCLUSIVE, extra)
 
 
 def with_cooldowns(lock: Lock, cooldowns: Sequence[CooldownHold]) -> Lock:
@@ -179,31 +180,26 @@ def _with_remaining_cooldowns(
     extra = _with_slots_freed(extra, [each.semaphore_slot for each in removed])
     if not lock.holds:
         return _without_holder(extra)
-    return _build_lock(
-        lock.holds,
-        earlier_deadline(earliest_end_ms(lock.holds), extra.cooldown_ends_ms),
-        lock.mode,
-        extra,
-    )
+    return _build_lock(lock.holds, _next_deadline_ms(lock.holds, extra), lock.mode, extra)
 
 
 def with_replaced_hold(lock: Lock, old: Hold, new: Hold) -> Lock:
     """Return the lock with hold `old` replaced by `new`, which must have the same owner and permits."""
     holds = hold_index.replaced(lock.holds, old, new)
-    next_ms = lock.next_deadline_ms
+    extra, next_ms = lock.extra or NO_EXTRA, lock.next_deadline_ms
     # Scan all holds only if the old one had the earliest deadline.
     if next_ms and old.ends_ms == next_ms:
-        next_ms = earlier_deadline(earliest_end_ms(holds), lock.cooldown_ends_ms)
+        next_ms = _next_deadline_ms(holds, extra)
     else:
         next_ms = earlier_deadline(next_ms, new.ends_ms)
-    return _build_lock(holds, next_ms, lock.mode, lock.extra or NO_EXTRA)
+    return _build_lock(holds, next_ms, lock.mode, extra)
 
 
 def with_reissued_hold(lock: Lock, old: Hold, new: Hold) -> Lock:
     """Like `with_replaced_hold`, for a `new` hold that has the latest fencing token and so comes last."""
     holds = hold_index.appended(hold_index.removed(lock.holds, [old]), (new,))
-    next_ms = earlier_deadline(earliest_end_ms(holds), lock.cooldown_ends_ms)
-    return _build_lock(holds, next_ms, lock.mode, lock.extra or NO_EXTRA)
+    extra = lock.extra or NO_EXTRA
+    return _build_lock(holds, _next_deadline_ms(holds, extra), lock.mode, extra)
 
 
 def without_repeatable_release(lock: Lock, owner: bytes) -> Lock:
@@ -233,18 +229,19 @@ def without_repeatable_release(lock: Lock, owner: bytes) -> Lock:
 def with_delay(lock: Lock, until_ms: int) -> Lock:
     """Return the lock with a lock-delay that ends at `until_ms`; 0 removes the delay."""
     extra = replace(lock.extra or NO_EXTRA, delayed_until_ms=until_ms)
-    return _build_lock(
-        lock.holds,
-        earlier_deadline(earliest_end_ms(lock.holds), extra.cooldown_ends_ms),
-        lock.mode,
-        extra,
-    )
+    return _build_lock(lock.holds, _next_deadline_ms(lock.holds, extra), lock.mode, extra)
 
 
 def with_waiters_flag(lock: Lock, *, has_waiters: bool) -> Lock:
     """Return the lock with its `has_waiters` flag set or cleared."""
     extra = replace(lock.extra or NO_EXTRA, has_waiters=has_waiters)
     return _build_lock(lock.holds, lock.next_deadline_ms, lock.mode, extra)
+
+
+def _next_deadline_ms(holds: Holds, extra: LockExtra) -> int:
+    """Compute `Lock.next_deadline_ms`."""
+    holds_ms = earliest_end_ms(holds)
+    return holds_ms if extra is NO_EXTRA else earlier_deadline(holds_ms, extra.cooldown_ends_ms)
 
 
 def _build_lock(holds: Holds, next_ms: int, mode: Mode, extra: LockExtra) -> Lock:

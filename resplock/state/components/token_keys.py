@@ -79,6 +79,8 @@ class TokenKeys:
         """Record that a key's record was replaced. Callers may omit plain locks that have an expiry."""
         if self._parked:
             self._unpark(name)
+        if not is_token_key(name):
+            return
         if (removed := _entry(name, before)) is not None:
             for guarded in guarded_names(name):
                 self._unpark(guarded)

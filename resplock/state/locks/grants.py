@@ -340,7 +340,7 @@ def extend(
             old_locks.protect_from_cancellation(store, hold)
         else:
             _record_reacquisition(store, name, extended, operation.request, index)
-    store.add_event("renewed", name, hold.owner, hold.version)
+    store.add_hold_event("renewed", name, hold)
     return _granted_reply(
         hold, store.remaining_ms(extended, store.clock_ms), count_waiters(store, (name,))
     )

@@ -89,8 +89,7 @@ def expire_plain(store: Store, slot: Slot, name: LockName, lock: Lock) -> None:
     hold = lock.holds[0]
     store.remove_plain(slot, name, lock, hold, "expired")
     store.totals.expired += 1
-    if store.collects_events or store.watched:
-        store.add_event("expired", name, hold.owner, hold.version)
+    store.add_hold_event("expired", name, hold)
 
 
 def expire_overdue(store: Store, name: LockName, index: int) -> Lock | None:
@@ -169,12 +168,12 @@ def _expire_holds(store: Store, name: LockName, lock: Lock, overdue: list[Hold])
     for hold in overdue:
         if hold.ends_ms == hold.deadline_ms:
             store.totals.expired += 1
-            store.add_event("expired", name, hold.owner, hold.version)
+            store.add_hold_event("expired", name, hold)
             if store.legacy.delays_whole_lock:
                 old_locks.start_lock_delay(store, name, hold)
         else:
             store.totals.releases += 1
-            store.add_event("released", name, hold.owner, hold.version, b"unclaimed")
+            store.add_hold_event("released", name, hold, b"unclaimed")
 
 
 def cooldowns_after_loss(store: Store, lock: Lock, lost: Sequence[Hold]) -> list[CooldownHold]:
@@ -266,8 +265,8 @@ def find_target_hold(
     if hold is None:
         holder = lock.holds[0]
         return NotOwner(name, holder.owner_for_errors, holder.version)
-    if operation.version and operation.version != hold.version:
-        return Stale(name, operation.version, hold.version)
+    if (version := operation.version) and version != hold.version:
+        return Stale(name, version, hold.version)
     return lock, hold
 
 
@@ -338,7 +337,7 @@ def end_as_released(
     """
     store.remove_holds(name, lock, [hold], cooldowns, reason.decode() or "released")
     store.totals.releases += 1
-    store.add_event("released", name, hold.owner, hold.version, reason)
+    store.add_hold_event("released", name, hold, reason)
 
 
 def release_on_close(store: Store, name: LockName, owner: bytes, index: int) -> None:
@@ -381,7 +380,7 @@ def break_lock(store: Store, operation: Break, index: int) -> Broken | NotHeld |
     store.remove_holds(name, lock, removed, cooldowns, "broken", operation.reason)
     for hold in removed:
         store.totals.broken += 1
-        store.add_event("broken", name, hold.owner, hold.version, operation.reason)
+        store.add_hold_event("broken", name, hold, operation.reason)
         if store.legacy.delays_whole_lock:
             old_locks.start_lock_delay(store, name, hold)
     promote(store, (name,), index, store.clock_ms + 1)

@@ -25,9 +25,9 @@ from resplock.types import LockName
 
 def renew(store: Store, operation: ops.Renew, index: int) -> ops.Answer:
     """Apply LOCK.RENEW, with a fast path for a plain lock."""
+    name, owner = operation.name, operation.owner
     if store.journal is not None:
-        store.journal.owner_named(store, operation.owner)
-    name = operation.name
+        store.journal.owner_named(store, owner)
     slot = store.locks.writable(name)
     lock = slot.get(name)
     if lock is not None and (lock.extra is not None or operation.sequence):
@@ -38,12 +38,12 @@ def renew(store: Store, operation: ops.Renew, index: int) -> ops.Answer:
     if lock is None:
         return ops.NotHeld(name)
     hold = lock.holds[0]
-    if hold.owner != operation.owner:
-        return ops.NotOwner(name, hold.owner_for_errors, hold.version)
-    if operation.version and operation.version != hold.version:
-        return ops.Stale(name, operation.version, hold.version)
-    ttl_ms = renew_plain(store, slot, name, lock, operation.ttl_ms)
-    return ops.Renewed(hold.version, ttl_ms)
+    version = hold.version
+    if hold.owner != owner:
+        return ops.NotOwner(name, hold.owner_for_errors, version)
+    if operation.version not in (0, version):
+        return ops.Stale(name, operation.version, version)
+    return ops.Renewed(version, renew_plain(store, slot, name, lock, operation.ttl_ms))
 
 
 def _renew_slow_path(store: Store, operation: ops.Renew, index: int) -> ops.Answer:
@@ -89,7 +89,7 @@ def set_ttl(
     after = renewed(used, store.now, deadline_ms, ttl_ms, hold.metadata, terms, store.sender)
     store.put_hold(name, lock, hold, after)
     store.totals.renewals += 1
-    store.add_event("renewed", name, hold.owner, hold.version)
+    store.add_hold_event("renewed", name, hold)
     return left_ms
 
 
@@ -100,7 +100,7 @@ def renew_plain(store: Store, slot: Slot, name: LockName, lock: Lock, ttl_ms: in
         ttl_ms = hold.ttl_ms
     deadline_ms = store.deadline_after(ttl_ms)
     slot[name] = plain_lock(
-        renewed(hold, store.now, deadline_ms, ttl_ms, hold.metadata, hold.terms, store.sender)
+        renewed(hold, store.now, deadline_ms, ttl_ms, hold.metadata, None, store.sender)
     )
     before_ms = lock.next_deadline_ms
     if before_ms != deadline_ms:
@@ -115,7 +115,7 @@ def renew_plain(store: Store, slot: Slot, name: LockName, lock: Lock, ttl_ms: in
         else:
             store.persistent_by_db[name[0]] += 1
     store.totals.renewals += 1
-    store.add_event("renewed", name, hold.owner, hold.version)
+    store.add_hold_event("renewed", name, hold)
     return ttl_ms
 
 
@@ -149,12 +149,12 @@ def keep_alive_incrementally(
     while not sort.sort_next_run():
         yield
     renewed = 0
-    user = operation.user
+    user, per_yield = operation.user, limits.KEEPALIVE_HOLDS_PER_YIELD
     for number, name in enumerate(sort.all(), 1):
         # `user` is set only for a restricted user. Holds on forbidden keys are skipped.
         if not user or authorization.may_keep_alive(store, user, name):
             renewed += _keep_alive_one(store, name, operation, index)
-        if number % limits.KEEPALIVE_HOLDS_PER_YIELD == 0 or store.should_yield():
+        if number % per_yield == 0 or store.should_yield():
             yield
     return _keep_alive_result(store, operation, renewed, index)
 
