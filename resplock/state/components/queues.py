@@ -16,9 +16,8 @@ Invariants (verified by `check`):
 
 from bisect import bisect_left, insort
 from collections.abc import Iterator, Sequence
-from typing import Any
+from typing import Any, Final
 
-from resplock.limits import PRIORITY_MAX
 from resplock.operations import ClientId
 from resplock.state.components.memory import MemoryMeter, waiter_bytes
 from resplock.state.components.records import QueueEntry
@@ -27,8 +26,9 @@ from resplock.state.containers.multimap import ClientMultiMap, MultiMap
 from resplock.state.containers.timers import Timers
 from resplock.types import LockName
 
-_INDEX_BITS = 64
-_INDEX_MASK = (1 << _INDEX_BITS) - 1
+_INDEX_BITS: Final = 61
+"""More than any log index needs. Keys of the default priority stay unboxed in the compiled build."""
+_INDEX_MASK: Final = (1 << _INDEX_BITS) - 1
 _TRIM_THRESHOLD = 512
 """The minimum number of stale keys at the head of a queue's list before the list is trimmed."""
 
@@ -97,14 +97,14 @@ class WaitQueue:
 
     def _position(self, waiter: QueueEntry) -> int:
         key = sort_key(waiter.options.priority, waiter.index)
-        position = bisect_left(self._keys, key, lo=self._stale_count)
+        position = bisect_left(self._keys, key, self._stale_count)
         assert self._keys[position] == key, "entry is missing from its queue"
         return position
 
 
 def sort_key(priority: int, index: int) -> int:
     """Return a waiter's sort key. Smaller keys are closer to the head of the queue."""
-    return (PRIORITY_MAX - priority) << _INDEX_BITS | index
+    return index - (priority << _INDEX_BITS)
 
 
 def log_index_of(key: int) -> int:
@@ -181,20 +181,22 @@ class WaitQueues:
 
     def track(self, waiter: QueueEntry) -> None:
         """Add a waiter to the memory estimate, the timers and the indexes by client and REQUEST ID."""
+        index = waiter.index
         self._memory.used_bytes += waiter_bytes(waiter)
-        self.timers.add(waiter.index, waiter.ends_ms)
+        self.timers.add(index, waiter.ends_ms)
         for client in waiter.clients:
-            self.by_client.add(client, waiter.index)
-        if waiter.request:
-            self._by_request.add(request_key(waiter.owner, waiter.request), waiter.index)
+            self.by_client.add(client, index)
+        if request := waiter.request:
+            self._by_request.add(request_key(waiter.owner, request), index)
 
     def untrack(self, waiter: QueueEntry) -> None:
+        index = waiter.index
         self._memory.used_bytes -= waiter_bytes(waiter)
-        self.timers.remove(waiter.index, waiter.ends_ms)
+        self.timers.remove(index, waiter.ends_ms)
         for client in waiter.clients:
-            self.by_client.remove(client, waiter.index)
-        if waiter.request:
-            self._by_request.remove(request_key(waiter.owner, waiter.request), waiter.index)
+            self.by_client.remove(client, index)
+        if request := waiter.request:
+            self._by_request.remove(request_key(waiter.owner, request), index)
 
     def has_request(self, owner: bytes, request: bytes) -> bool:
         """Return whether one of an owner's waiters has this REQUEST ID."""
