@@ -243,17 +243,18 @@ class Journal:
     ) -> None:
         """Record the ends of some of a lock's holds, or of a collection, before they are removed."""
         try:
-            if lock.mode < Mode.HASH:  # not a collection
+            mode = lock.mode
+            if mode < Mode.HASH:  # not a collection
                 for hold in holds:
                     # A hold that ends before its TTL was granted to a waiter that never claimed it.
                     is_unclaimed = end == "expired" and hold.ends_ms != hold.deadline_ms
-                    self.hold_ended(
-                        name, hold, lock.mode, "unclaimed" if is_unclaimed else end, reason
-                    )
+                    self.hold_ended(name, hold, mode, "unclaimed" if is_unclaimed else end, reason)
                 return
-            for hold in self.open_holds(name, lock):
-                self.hold_ended(name, hold, lock.mode, end, reason)
             collection = self._store.collections.get(name)
+            if collection is not None and not collection.elements:
+                return  # a list, or a key whose last element has already been recorded
+            for hold in self.open_holds(name, lock):
+                self.hold_ended(name, hold, mode, end, reason)
             if collection is not None and len(collection.elements) > ELEMENTS_MAX:
                 self._omitted_elements.add(name, lock.holds[0].acquired_at, self._store.now.unix_ms)
         except Exception as error:
@@ -433,14 +434,16 @@ class Journal:
         ended_at: int,
     ) -> bool:
         """Count an ended hold, and return whether it is within the limits."""
-        if ended_at >= self._counts_from:
+        is_counted = ended_at >= self._counts_from
+        if is_counted:
             self.hold_times.record(held_ms)
-            if is_lost:
-                self.user_losses.add(self._store.users, hold.sender)
         clock_ms, started_at = self._store.clock_ms, hold.acquired_at
         tenths = 10  # how much of the buffer this record may fill; see RECORDS_BYTES_MAX
         if is_lost:
-            used = self._limiter.charge(name, clock_ms, started_at, ended_at, user_of(hold.sender))
+            user = user_of(hold.sender)
+            if is_counted:
+                self.user_losses.add(self._store.users, user)
+            used = self._limiter.charge(name, clock_ms, started_at, ended_at, user)
             if not used:
                 return False
             tenths += used <= _QUIET_LOSSES_MAX
@@ -540,7 +543,7 @@ class Journal:
         if unix_ms >= self._counts_from and not self._is_replaying():
             self.overlaps += 1
             self.last_overlap_at = unix_ms
-            self.user_overlaps.add(self._store.users, record.hold.sender)
+            self.user_overlaps.add(self._store.users, user_of(record.hold.sender))
         holds = self.open_holds(record.name, self._store.locks.get(record.name) or FREE_LOCK)
         if holds and holds[-1].version > record.end_version and earlier_count < _HOLDERS_KEPT_MAX:
             losses.keep(holds[-1].version, record)

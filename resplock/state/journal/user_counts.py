@@ -3,7 +3,6 @@
 from typing import Final, final
 
 from resplock import limits
-from resplock.state.journal.clients import user_of
 from resplock.state.users import Users
 
 _DEFAULT_USER: Final = b"default"
@@ -17,9 +16,8 @@ class UserCounts:
         self.by_user: dict[bytes, int] = {b"": 0}
         """The empty name has the events of deleted and unknown users."""
 
-    def add(self, users: Users, sender: bytes) -> None:
-        """Count an event of a sender's user."""
-        name = user_of(sender)
+    def add(self, users: Users, name: bytes) -> None:
+        """Count an event of a user. name: the result of `clients.user_of`."""
         if not _exists(users, name):
             name = b""
         elif name not in self.by_user and len(self.by_user) > 2 * limits.USERS_MAX:
