@@ -90,6 +90,7 @@ _WAITER_EVENTS = ("queued", "cancelled")
 _HOLD_END_EVENTS = ("released", "expired", "broken", "deleted")
 """The kinds of events that report the end of a hold."""
 _PLAIN_OVERHEAD: Final = KEY_OVERHEAD + HOLD_OVERHEAD
+_SMALL_ANSWER_BYTES: Final = limits.ARGUMENT_BYTES_MAX
 _UNBOXED_INTEGER_MAX: Final = 2**61
 """The compiled build compares integers up to this size without allocating, unlike INTEGER_MAX."""
 
@@ -181,6 +182,8 @@ class Store:
         """The holds and waits that the current entry has ended since `should_yield` returned True. It decides
         only where `apply_incrementally` pauses, never a result.
         """
+        self.piece_size = limits.OPERATIONS_PER_YIELD
+        """The commands, or the ends of holds and waits, after which `apply_incrementally` pauses."""
         self.deferred_handoffs: list[LockName] | None = None
         """The locks to promote when the current command ends, or None if it promotes immediately."""
         self.timers: Timers[LockName] = Timers(self.deadline_of)
@@ -565,7 +568,7 @@ class Store:
 
     def should_yield(self) -> bool:
         """Return whether enough holds and waits have ended for one piece. If so, the next piece starts."""
-        if self.ended_in_piece < limits.OPERATIONS_PER_YIELD:
+        if self.ended_in_piece < self.piece_size:
             return False
         self.ended_in_piece = 0
         return True
@@ -622,8 +625,8 @@ class Store:
 
     def charge_answer(self, size: int) -> None:
         """Charge an answer of `size` bytes to the entry's budget."""
-        if size > limits.ARGUMENT_BYTES_MAX and not self.legacy.large_answers_count_in_full:
-            size = max(size // limits.LARGE_ANSWER_DIVISOR, limits.ARGUMENT_BYTES_MAX)
+        if size > _SMALL_ANSWER_BYTES and not self.legacy.large_answers_count_in_full:
+            size = max(size // limits.LARGE_ANSWER_DIVISOR, _SMALL_ANSWER_BYTES)
         self.reply_bytes_left -= size
 
     def add_event(

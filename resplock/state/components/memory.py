@@ -71,7 +71,6 @@ OUT_OF_MEMORY: Final = Rejected("command not allowed when used memory > 'maxmemo
 
 _UNLIMITED: Final = 1 << 60
 """More than any estimate, and small enough for an unboxed integer in the compiled build."""
-_GRANTED: Final = Granted  # the compiled build loads a `Final` without a lookup by name
 _TRACKED_KEY_BYTES_DIVISOR: Final = 16
 _TRACKED_KEY_BYTES_MIN: Final = 5 << 18
 """1.25 MiB: one connection can still watch the most keys that it may, each of the greatest length."""
@@ -125,7 +124,7 @@ def reply_bytes(owner: bytes, request: bytes, names: tuple[LockName, ...], outco
     size = CACHED_REPLY_OVERHEAD + len(owner) + len(request)
     for name in names:
         size += len(name)
-    return size if type(outcome) is _GRANTED else size + _outcome_bytes(outcome)
+    return size if type(outcome) is Granted else size + _outcome_bytes(outcome)
 
 
 def _outcome_bytes(outcome: Answer) -> int:
