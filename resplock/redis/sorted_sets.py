@@ -33,7 +33,7 @@ _INVALID_BOUND_ERROR: Final = "min or max is not a float"
 def _parse_double(raw: bytes) -> float:
     """Parse a decimal or hexadecimal number as C's strtod does. Overflow yields infinity."""
     if len(raw) <= _FLOAT_BYTES_MAX:
-        if raw.isdigit() or _FLOAT.fullmatch(raw):
+        if raw in (b"-inf", b"+inf") or raw.isdigit() or _FLOAT.fullmatch(raw):
             return float(raw)
         if _HEXADECIMAL.fullmatch(raw):
             try:

@@ -177,11 +177,12 @@ class _SetOptions:
         option = self.expiry_option
         if option in (b"", b"KEEPTTL", b"PERSIST"):
             return (ops.KEEP_TTL if option == b"KEEPTTL" else 0), 0
-        ms = _parse_expiry_ms(command, self.amount, 1 if option.startswith(b"PX") else 1000)
+        ms = parse_expiry_ms(command, self.amount, 1 if option.startswith(b"PX") else 1000)
         return (0, ms) if option.endswith(b"AT") else (ms, 0)
 
 
-def _parse_expiry_ms(command: bytes, amount: bytes, unit_ms: int) -> int:
+def parse_expiry_ms(command: bytes, amount: bytes, unit_ms: int) -> int:
+    """Parse the expiry of SET, or of a similar command, which must be positive. Raises CommandError."""
     ms = parse_int64(amount) * unit_ms
     if ms <= 0 or (ms.bit_length() > _VALID_MS_BITS and ms > EXPIRY_MS_MAX):
         raise _invalid_expiry(command)
@@ -222,11 +223,11 @@ def _setnx(argv: list[bytes], db: int) -> SetString:
 
 
 def _setex(argv: list[bytes], db: int) -> SetString:
-    return SetString(parse_key(argv[1], db), argv[3], _parse_expiry_ms(argv[0], argv[2], 1000))
+    return SetString(parse_key(argv[1], db), argv[3], parse_expiry_ms(argv[0], argv[2], 1000))
 
 
 def _psetex(argv: list[bytes], db: int) -> SetString:
-    return SetString(parse_key(argv[1], db), argv[3], _parse_expiry_ms(argv[0], argv[2], 1))
+    return SetString(parse_key(argv[1], db), argv[3], parse_expiry_ms(argv[0], argv[2], 1))
 
 
 def _getset(argv: list[bytes], db: int) -> SetString:

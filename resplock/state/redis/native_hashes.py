@@ -7,13 +7,12 @@ A native script returns None to leave the call to the interpreter, which also pr
 fast paths do not update WATCH change numbers, so they apply only while no key is watched.
 """
 
-from functools import lru_cache
 from typing import Any, Final
 
 from resplock.errors import CommandError
 from resplock.operations import Eval, HIncrBy, Number, Publish, ScriptReply
 from resplock.redis.data_types import GRAMMARS as WITH_COLLECTIONS
-from resplock.redis.strings import GRAMMARS
+from resplock.redis.strings import GRAMMARS, parse_expiry_ms
 from resplock.state.components.collections import Collection
 from resplock.state.components.hold_updates import new_hold
 from resplock.state.components.lock_updates import plain_lock
@@ -23,7 +22,7 @@ from resplock.state.redis import hashes, pubsub
 from resplock.state.redis.keys import key_commands, key_deletion
 from resplock.state.redis.native_strings import NativeScript
 from resplock.state.store import Slot, Store
-from resplock.types import LockName, key_of, lock_name
+from resplock.types import LockName, key_of
 
 _NIL: Final = ScriptReply(b"$-1\r\n", b"_\r\n")
 _ONE: Final = ScriptReply(b":1\r\n")
@@ -31,8 +30,6 @@ _ZERO: Final = ScriptReply(b":0\r\n")
 _FAST_PATH_BYTES_MAX: Final = 512
 """Arguments up to this length cannot exceed any size limit."""
 _PUBLISH_COMMANDS: Final = (b"PUBLISH", b"SPUBLISH", b"publish", b"spublish")
-_DUMMY_KEY: Final = lock_name(0, b"any")
-"""Stands in for the key when only a TTL is parsed."""
 
 
 def _is_holder(store: Store, name: LockName, holder: bytes, index: int) -> bool | None:
@@ -55,18 +52,12 @@ def _parse_command(name: LockName, *words: bytes) -> Any:
     return GRAMMARS[command].bind([command, key_of(name), *arguments], name[0])
 
 
-@lru_cache(maxsize=1_000)
 def _parse_ttl_ms(word: bytes) -> int:
-    """Parse a TTL in milliseconds. Return 0 unless it is positive and valid for both PEXPIRE and SET PX."""
+    """Parse a TTL in milliseconds. Return 0 unless it is valid for SET PX, and so also for PEXPIRE."""
     try:
-        expiry, latch = (
-            _parse_command(_DUMMY_KEY, b"PEXPIRE", word),
-            _parse_command(_DUMMY_KEY, b"SET", b"1", b"PX", word),
-        )
+        return parse_expiry_ms(b"SET", word, 1)
     except CommandError:
         return 0
-    # Both commands must read the word as the same positive TTL.
-    return latch.ttl_ms if 0 < latch.ttl_ms == expiry.ms else 0
 
 
 def acquire(store: Store, operation: Eval, index: int) -> ScriptReply | None:
@@ -173,9 +164,10 @@ def _release_last_hold(store: Store, operation: Eval, index: int) -> bool:
 
     Return False, without side effects, if this fast path does not apply.
     """
-    name, channel, latch = operation.names[0], operation.names[1], operation.names[2]
-    message, _, holder, publish, latch_ttl, *_ = operation.arguments
-    latch_ms = _parse_ttl_ms(latch_ttl)
+    names, arguments = operation.names, operation.arguments
+    name, channel, latch = names[0], names[1], names[2]
+    message, holder, publish = arguments[0], arguments[2], arguments[3]
+    latch_ms = _parse_ttl_ms(arguments[4])
     if not latch_ms or publish not in _PUBLISH_COMMANDS or len(message) > _FAST_PATH_BYTES_MAX:
         return False
     latch_slot, slot = store.locks.writable(latch), store.locks.writable(name)
