@@ -11,6 +11,7 @@ from decimal import ROUND_HALF_EVEN, Context, Decimal, DecimalException
 from typing import Final, final
 
 from resplock import operations as ops
+from resplock.compiled import mypyc_attr
 from resplock.errors import CommandError, LimitExceeded
 from resplock.integers import fits_int64, parse_small_integer
 from resplock.limits import DATABASES, EXPIRY_MS_MAX, INTEGER_MAX, KEY_BYTES_MAX
@@ -137,6 +138,7 @@ def _invalid_expiry(command: bytes) -> CommandError:
 
 
 @final
+@mypyc_attr(acyclic=True, free_list_len=1)
 class _SetOptions:
     """The parsed options of SET or GETEX. Options may come in any order and may be repeated."""
 

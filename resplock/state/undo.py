@@ -14,6 +14,7 @@ elements. The only exception is that newly cached scripts stay cached.
 from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING, final, override
 
+from resplock.compiled import mypyc_attr
 from resplock.operations import Answer
 from resplock.state.components.backoff import MeanHoldTimes
 from resplock.state.components.collections import CollectionUndoLog
@@ -184,6 +185,7 @@ class BufferedReplyCache(ReplyCache):
 
 
 @final
+@mypyc_attr(acyclic=True, free_list_len=1)
 class Savepoint:
     """A rollback target: the state's scalar values, and the length of each undo list at that time."""
 
