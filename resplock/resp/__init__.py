@@ -4,7 +4,6 @@ Pure. The modules, in the order in which a command passes through them:
 
     parser.py             splits bytes into commands, within fixed limits
       oversized.py        the placeholder for a command that exceeds those limits
-    repeated_command.py   a fast path that skips the parser for a command repeated with different keys
     commands/             the command table: one declaration per command, looked up with `find`
       suggestions.py      suggests a LOCK.* or RAFT.* command for a mistyped name
     command.py            the `Command` declaration type and its derived properties

@@ -207,11 +207,6 @@ class Parser:
         """Whether the last `commands` call stopped in the middle of a command."""
         return self._bytes_needed > 0
 
-    @property
-    def idle(self) -> bool:
-        """Whether the buffer is empty and the client is authenticated, so fast paths may be used."""
-        return self._fast_path_ok and not self._data
-
     def feed(self, data: bytes) -> None:
         """Buffer bytes from the socket without parsing them. After a protocol error, they are ignored."""
         if self._fast_path_ok and not self._data:

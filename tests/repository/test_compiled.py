@@ -50,7 +50,6 @@ SUITES = {
     "requests": tuple(
         f"tests/unit/resp/test_{name}.py" for name in ("parser_redis", "binding", "replies")
     ),
-    "parts of requests": ("tests/unit/resp/test_repeated_command.py", "-k", "part"),
 }
 """Tests that replace nothing: they can be run on the compiled build, too. tests/integration/differential has
 the models.

@@ -134,8 +134,6 @@ class Connection(asyncio.Protocol):
         # If the turn's time is used up, the data is only buffered below, and runs in a later turn.
         if len(data) > _SHORT_READ_BYTES and self.flow.turn_budget.is_spent():
             self.end_turn()
-        elif self._run_repeated(data):
-            return
         is_large = len(data) > _LARGE_READ_BYTES
         if is_large:
             self.flow.count_large_read(len(data))
@@ -185,29 +183,6 @@ class Connection(asyncio.Protocol):
         self.resume()
 
     # --- commands in -----------------------------------------------------------------------------
-
-    def _run_repeated(self, data: bytes) -> bool:
-        """Run `data` as a batch if it only repeats a cached command. Return whether it did."""
-        if self.replies.outstanding or self.input.has_more or not self.is_fast_path_enabled:
-            return False
-        flow, repeated = self.flow, self.fast_path.find(data)
-        # Unless the parser is idle, `data` may continue an earlier command, or the client is unauthenticated.
-        if repeated is None or not flow.may_run or not self.input.parser.idle:
-            return False
-        operations = self.fast_path.decode(repeated, data, self.session.db)
-        if operations is None:
-            return False
-        is_bulk = len(data) > _SHORT_READ_BYTES or len(operations) > _SHORT_PIPELINE_DEPTH
-        if is_bulk and not flow.window.try_enter():
-            return False
-        self.session.last = repeated.name
-        self.replies.outstanding_commands = data
-        self.propose(operations)
-        if is_bulk:
-            flow.window.charge(self._engine.node.next_sequence - len(operations), len(data))
-        if flow.count_commands(len(operations)):
-            self.end_turn()
-        return True
 
     def _parse_and_run(self) -> None:
         """Parse and run commands until none is left or the client has to wait."""
@@ -566,11 +541,6 @@ class Connection(asyncio.Protocol):
     def is_closing(self) -> bool:
         """Whether the connection is closed, or closes once the client has its replies."""
         return self.endpoint.is_closing
-
-    @property
-    def is_fast_path_enabled(self) -> bool:
-        """Whether a repeated command may bypass the parser."""
-        return self.is_normal_mode and not self.is_monitored
 
     @property
     def idle(self) -> bool:

@@ -27,12 +27,6 @@ from resplock.server.clients.registry_interface import Registry
 from resplock.server.clocks import now_ms
 from resplock.state.redis.native import is_cheap_call
 
-CACHE_INTERVAL = 17
-"""Every 17th unpipelined operation is cached as a `RepeatedCommand`. Caching every one would be too expensive
-for clients that never repeat a command. The interval is odd so that two alternating commands, such as
-LOCK.ACQUIRE and LOCK.RELEASE, are both cached.
-"""
-
 
 @final
 class Scheduler:
@@ -94,8 +88,6 @@ class Scheduler:
             connection.end_turn()
         if batch:
             connection.session.last = commands[done - 1][0]
-            if _is_worth_caching(connection, commands, done):
-                connection.fast_path.cache_command(commands[done - 1], batch[-1])
             connection.propose(batch)
         if not replies.outstanding or 0 < earlier < replies.outstanding:
             replies.outstanding_commands = None  # there are none, or they come from several reads
@@ -224,18 +216,6 @@ def _flush(connection: Connection, batch: list[Operation]) -> list[Operation]:
     if batch:
         connection.propose(batch)
     return []
-
-
-def _is_worth_caching(connection: Connection, commands: list[list[bytes]], done: int) -> bool:
-    """Return whether to cache the last of the `done` commands as a `RepeatedCommand`."""
-    last = commands[done - 1]
-    if len(last) < 2:
-        return False  # a template needs a key
-    if done == 1:
-        return connection.flow.commands_run % CACHE_INTERVAL == 0
-    # In a pipeline, cache a command that differs from its predecessor only in the key.
-    previous = commands[done - 2]
-    return last[0] == previous[0] and last[2:] == previous[2:]
 
 
 def _find(connection: Connection, argv: list[bytes]) -> Command:

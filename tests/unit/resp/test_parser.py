@@ -81,19 +81,6 @@ def test_fast_path_takes_only_complete_small_commands(count: int, length: int) -
     assert parse([data]) == ([command], None)
 
 
-def test_parser_is_idle_only_if_authenticated_and_empty() -> None:
-    parser = Parser()
-    assert parser.idle
-    parser.feed(ACQUIRE + ACQUIRE[:5])
-    assert not parser.idle
-    parser.commands()
-    assert not parser.idle, "half a command waits"
-    parser.feed(ACQUIRE[5:])
-    parser.commands()
-    assert parser.idle
-    assert not Parser(authenticated=False).idle, "tight bounds hold"
-
-
 @pytest.mark.parametrize(
     "argument",
     [
@@ -306,7 +293,7 @@ def test_oversized_command_is_skipped_without_buffering() -> None:
         refused, ping = parser.commands()
     assert refused == [b"argument too long: at most 65536 bytes are allowed, got 104857600"]
     assert ping == [b"PING"]
-    assert parser.idle
+    assert not parser.buffered
 
 
 def test_oversized_inline_command_is_rejected() -> None:

@@ -6,27 +6,24 @@ cluster's feature level.
 """
 
 from collections.abc import Callable
-from typing import Any, final
+from typing import final
 
 from msgspec.structs import replace
 
 from resplock.errors import CommandError
 from resplock.operations import Eval, Operation, Query
-from resplock.resp.repeated_command import RepeatedCommand, cache_template
 from resplock.server.clients.access_control.access import Access
 from resplock.types import key_of
 
 
 @final
 class FastPath:
-    """One connection's fast path binders and cached `RepeatedCommand`s."""
+    """One connection's fast path binders."""
 
     __slots__ = (
-        "_cache",
         "_may_use_key",
         "_query_binders",
         "_script_binders",
-        "_templates",
         "_user_name",
         "_write_binders",
     )
@@ -35,10 +32,7 @@ class FastPath:
         self.set_access(access)
 
     def set_access(self, access: Access) -> None:
-        """Switch to a user's permissions, and clear the cached commands."""
-        self._cache: dict[bytes, RepeatedCommand] = {}
-        self._templates: list[RepeatedCommand] = []
-        """The values of `_cache`. Comparing a few heads is cheaper than slicing and hashing a prefix."""
+        """Switch to a user's permissions."""
         self._write_binders = access.write_binders
         self._may_use_key = access.may_use_key
         self._query_binders = access.query_binders
@@ -71,31 +65,3 @@ class FastPath:
     def query_binder(self, argv: list[bytes]) -> Callable[[list[bytes], int], Query] | None:
         """Return the binder of a query that may follow operations into the log, or None."""
         return self._query_binders.get(argv[0])
-
-    def cache_command(self, argv: list[bytes], operation: Operation) -> None:
-        """Cache this command, so that repetitions of it can bypass the parser."""
-        cache_template(self._cache, argv, operation)
-        self._templates = list(self._cache.values())
-
-    def find(self, data: bytes) -> RepeatedCommand | None:
-        """Return the cached command whose head (the bytes before its key) starts `data`, or None."""
-        for template in self._templates:
-            if data.startswith(template.head):
-                return template
-        return None
-
-    def decode(self, repeated: RepeatedCommand, data: bytes, db: int) -> list[Operation] | None:
-        """Return the operations that `data` encodes as repetitions of a cached command.
-
-        Return None if `data` contains anything else, or a key that the user may not use.
-        """
-        decoded: Any = repeated.match(data, db)
-        if decoded is None:
-            return None
-        operations: list[Any] = decoded if isinstance(decoded, list) else [decoded]
-        may_use_key = self._may_use_key
-        if may_use_key is not None:
-            for operation in operations:
-                if not may_use_key(key_of(operation.name)):
-                    return None
-        return operations

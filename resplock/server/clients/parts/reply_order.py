@@ -6,7 +6,6 @@ queries in order, but neither knows of the other. So only commands of one route 
 Invariant: a client gets only the results of its oldest outstanding `Submission`, with one for each command.
 """
 
-from collections.abc import Sequence
 from typing import final
 
 from resplock.node.submissions import Submission
@@ -22,8 +21,8 @@ class ReplyOrder:
 
     def __init__(self) -> None:
         self.outstanding = 0
-        self.outstanding_commands: bytes | Sequence[list[bytes]] | None = None
-        """All outstanding commands, raw or parsed, if they arrived in one read; otherwise None.
+        self.outstanding_commands: list[list[bytes]] | None = None
+        """All outstanding commands, if they arrived in one read; otherwise None.
 
         They are checked again when the user's permissions change.
         """

@@ -7,7 +7,6 @@ from unittest.mock import Mock, patch
 from resplock import levels, limits
 from resplock import operations as ops
 from resplock.resp import validation
-from resplock.resp.repeated_command import RepeatedCommand, cache_template
 from resplock.state.components import sorted_slots
 from resplock.state.components.collections import ELEMENT_BYTES
 from resplock.state.components.reply_cache import ReplyCache, _connection_keys, connection_key
@@ -24,8 +23,6 @@ from tests.unit.limits.probes.harness import (
     words,
 )
 from tests.unit.limits.probes.state import table_after
-from tests.unit.server.fakes import array
-from tests.unit.server.history.replica import bind
 
 
 def slot_index(keys: int, deleted: int = 0) -> Any:
@@ -151,31 +148,6 @@ probe("state.containers.interning._OWNER_BYTES_MAX")(lambda n: interns(["o" * n]
 probe("state.redis.element_scans._SINGLE_PAGE_MAX")(
     lambda n: last_reply(f"SADD k {words(n)}", "SSCAN k 0")[0] == b"0"
 )
-
-
-def caches_templates(*lines: str) -> bool:
-    templates: dict[bytes, RepeatedCommand] = {}
-    for line in lines:
-        cache_template(templates, line.encode().split(), bind(line))
-    return len(templates) == len(lines)
-
-
-probe("resp.repeated_command.TEMPLATE_BYTES_MAX")(
-    lambda n: caches_templates("SET k " + "v" * (n - len("SET")))
-)
-probe("resp.repeated_command.TEMPLATES_MAX")(
-    lambda n: caches_templates(*[f"SADD k {words(count + 1)}" for count in range(n)])
-)
-
-
-@probe("resp.repeated_command.CHUNK_BYTES_MAX")
-def template_matches_read(n: int) -> bool:
-    command = array(b"INCR", b"k" * 100)
-    count, rest = divmod(n, len(command))
-    data = command * (count - 1) + array(b"INCR", b"k" * (100 + rest))
-    operations = RepeatedCommand([b"INCR", b"k"], bind("INCR k")).match(data, 0)
-    assert operations is None or len(operations) == count
-    return operations is not None
 
 
 @probe("resp.validation.INTEGERS_CACHED_MAX")

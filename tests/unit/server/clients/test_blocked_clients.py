@@ -151,7 +151,6 @@ def test_error_in_statistics_or_log_does_not_prevent_cleanup(
 
 
 def test_repeated_wait_always_carries_client_id(server: FakeServer, client: FakeClient) -> None:
-    """The fast path for repeated commands would omit it."""
     for _ in range(50):
         client.send(WAIT)
         [wait] = pending(server)

@@ -1,7 +1,6 @@
 """One client connection: command order, closing, and per-connection state."""
 
 from collections.abc import Iterator
-from unittest import mock
 
 import hiredis
 import pytest
@@ -9,8 +8,6 @@ from structlog.testing import capture_logs
 
 from resplock import limits
 from resplock.operations import Busy, Done, InDoubt, NoLeader, unpack_sender
-from resplock.resp.repeated_command import RepeatedCommand
-from resplock.server.clients import scheduler
 from resplock.server.disk.snapshot_job import SnapshotTaken
 from tests.unit.server.fakes import FakeClient, FakeServer, array, ask, open_write_window
 
@@ -255,77 +252,9 @@ def test_commands_after_snapshot_are_dropped_on_disconnect(
     assert len(server.clients) == 0
 
 
-# --- the fast path for repeated commands ----------------------------------------------------------
-
-
-@pytest.fixture
-def template_match(server: FakeServer, client: FakeClient) -> Iterator[mock.Mock]:
-    """Repeat ACQUIRE until it is cached as a template, and count later attempts to match it."""
-    for _ in range(scheduler.CACHE_INTERVAL):
-        client.send(ACQUIRE)
-        server.settle()
-    client.take()
-    with mock.patch.object(
-        RepeatedCommand, "match", autospec=True, side_effect=RepeatedCommand.match
-    ) as take:
-        yield take
-
-
-def names(server: FakeServer) -> list[bytes]:
-    return [name for name, _ in server.engine.table.locks]
-
-
-def test_repeated_command_uses_its_own_key(
-    server: FakeServer, client: FakeClient, template_match: mock.Mock
-) -> None:
-    client.call(b"LOCK.ACQUIRE", b"b", b"me")
-    server.settle()
-    client.send(array(b"LOCK.ACQUIRE", b"c", b"me") + array(b"LOCK.ACQUIRE", b"dd", b"me"))
-    server.settle()
-    assert template_match.call_count == 2
-    assert sorted(names(server)) == [b"\0a", b"\0b", b"\0c", b"\0dd"]
-    assert [reply[1] for reply in client.take()] == [b"granted"] * 3
-
-
-def test_repeated_command_uses_currently_selected_database(
-    server: FakeServer, client: FakeClient, template_match: mock.Mock
-) -> None:
-    client.call(b"SELECT", b"3")
-    client.send(ACQUIRE)
-    server.settle()
-    client.send(array(b"LOCK.ACQUIRE", b"b", b"me") + array(b"LOCK.ACQUIRE", b"c", b"me"))
-    server.settle()
-    assert template_match.call_count == 2
-    assert sorted(names(server)) == [b"\0a", b"\3a", b"\3b", b"\3c"]
-
-
-def test_command_with_other_owner_does_not_match_template(
-    server: FakeServer, client: FakeClient, template_match: mock.Mock
-) -> None:
-    client.call(b"LOCK.ACQUIRE", b"a", b"it")
-    server.settle()
-    assert template_match.call_count == 1
-    assert client.take()[0][:4] == [b"status", b"held", b"owner", b"me"]
-
-
-def test_template_is_not_tried_inside_partial_command(
-    server: FakeServer, client: FakeClient, template_match: mock.Mock
-) -> None:
+def test_command_inside_an_argument_is_not_run(client: FakeClient) -> None:
     client.send(array(b"ECHO", ACQUIRE)[: -len(ACQUIRE) - 2], ACQUIRE, b"\r\n")
     assert client.take() == [ACQUIRE]
-    assert template_match.call_count == 0
-
-
-def test_one_pipeline_is_enough_to_cache_template(server: FakeServer, client: FakeClient) -> None:
-    pipeline = b"".join(array(b"LOCK.ACQUIRE", key, b"me") for key in (b"a", b"b"))
-    with mock.patch.object(
-        RepeatedCommand, "match", autospec=True, side_effect=RepeatedCommand.match
-    ) as take:
-        for calls in (0, 1):
-            client.send(pipeline)
-            server.settle()
-            assert take.call_count == calls
-    assert client.take() == [granted(1), granted(2), granted(1), granted(2)]
 
 
 # --- closing --------------------------------------------------------------------------------------
@@ -491,7 +420,7 @@ def test_oversized_command_gets_error_and_pipeline_continues(
     assert (first, pong, last) == (granted(1), b"PONG", granted(1))
     assert [str(error) for error in (refused, *others)] == [TOO_MANY] * 3
     assert client.open
-    assert client.connection.input.parser.idle
+    assert not client.connection.input.parser.buffered
 
 
 def test_oversized_command_aborts_transaction(server: FakeServer, client: FakeClient) -> None:

@@ -2,15 +2,12 @@
 
 from collections.abc import Iterator
 from itertools import accumulate, cycle, islice, product
-from unittest import mock
 
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 from structlog.testing import capture_logs
 
-from resplock.server.clients import scheduler
-from resplock.server.clients.parts import fast_path
 from tests.framework.replies import parse_replies
 from tests.framework.tiers import sampled
 from tests.unit.server.fakes import FakeClient, FakeServer, array
@@ -20,12 +17,6 @@ from tests.unit.server.fakes import FakeClient, FakeServer, array
 def log() -> Iterator[None]:
     with capture_logs():
         yield
-
-
-@pytest.fixture(autouse=True, params=[1, 17])
-def _learning(monkeypatch: pytest.MonkeyPatch, request: pytest.FixtureRequest) -> None:
-    """Cache a template after every single command, or at the default interval."""
-    monkeypatch.setattr(scheduler, "CACHE_INTERVAL", request.param)
 
 
 KEYS = st.sampled_from([b"a", b"b"])
@@ -160,16 +151,15 @@ schedules = st.lists(st.lists(st.integers(0, 8), max_size=4), max_size=20)
 
 
 def one_at_a_time(requests: list[bytes], ending: bytes | None) -> FakeClient:
-    """Send each request after the previous reply, with the template cache disabled."""
+    """Send each request after the previous reply."""
     server = FakeServer()
     client = server.connect()
-    with mock.patch.object(fast_path, "cache_template"):
-        for request in [*requests, ending]:
-            if client.open and request is not None:
-                client.send(request)
-            elif client.open:
-                client.shutdown_write()
-            server.settle()
+    for request in [*requests, ending]:
+        if client.open and request is not None:
+            client.send(request)
+        elif client.open:
+            client.shutdown_write()
+        server.settle()
     return client
 
 

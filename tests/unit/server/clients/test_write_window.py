@@ -53,19 +53,6 @@ def test_all_pipelines_are_served_in_order_within_window(server: FakeServer, pre
         assert client.take() == list(range(0 if prefix else 1, 101))
 
 
-def test_repeated_commands_count(server: FakeServer) -> None:
-    pipeline = array(b"LOCK.ACQUIRE", b"key", b"me") * 32
-    clients = [send(server, pipeline) for _ in range(10)]
-    server.settle()
-    for client in clients:
-        client.send(pipeline)
-    assert isinstance(
-        clients[0].connection.replies.outstanding_commands, bytes
-    )  # it was not parsed
-    assert drain(server) < 2 * WINDOW
-    assert {len(client.take()) for client in clients} == {64}
-
-
 def test_large_values_count_by_size(server: FakeServer) -> None:
     value = bytes(16 * limits.WRITE_WINDOW_BYTES_PER_COMMAND)
     clients = [send(server, array(b"SET", b"key", value)) for _ in range(10)]

@@ -96,10 +96,10 @@ def test_monitor_sees_its_own_commands_until_reset(server: FakeServer, monitor: 
 
 def test_fast_path_resumes_after_last_monitor(server: FakeServer, monitor: FakeClient) -> None:
     other = server.connect()
-    assert not other.connection.is_fast_path_enabled
+    assert other.connection.is_monitored
     monitor.transport.lose_connection()
-    assert other.connection.is_fast_path_enabled
-    assert server.connect().connection.is_fast_path_enabled
+    assert not other.connection.is_monitored
+    assert not server.connect().connection.is_monitored
 
 
 def test_monitor_that_does_not_read_is_closed(

@@ -1,4 +1,4 @@
-"""The fast paths for repeated, single and pipelined commands do not bypass ACL or feature level checks."""
+"""The fast paths for single and pipelined commands do not bypass ACL or feature level checks."""
 
 import random
 from collections.abc import Iterator
@@ -7,7 +7,6 @@ from typing import Any
 import pytest
 from structlog.testing import capture_logs
 
-from resplock.server.clients.scheduler import CACHE_INTERVAL
 from tests.framework import calls
 from tests.unit.server.fakes import FakeClient, FakeServer, array
 
@@ -60,10 +59,7 @@ def verdicts(server: FakeServer, user: str, words: list[str]) -> dict[str, str]:
         found[path] = verdict(send(server, client, *before, words))
     client = server.connect()
     send(server, client, ["AUTH", user, "x"])
-    for _ in range(CACHE_INTERVAL + 2):  # enough to cache a template
-        replies = send(server, client, words)
-    found["repeated"] = verdict(replies)
-    found["repeated in one piece"] = verdict(send(server, client, words, words, words))
+    found["pipelined"] = verdict(send(server, client, words, words, words))
     return found
 
 
