@@ -28,8 +28,7 @@ The path of a LOCK.ACQUIRE on the leader:
     server/clients/connection.py  reads the bytes from the socket
     resp/parser.py                splits them into commands, enforcing the size limits
     server/clients/scheduler.py   starts the connection's commands in program order
-    resp/lock_cycle.py            binds an official client's arguments to an Acquire; resp/commands/
-                                  declares LOCK.ACQUIRE, and binds its other forms
+    resp/readers.py               binds the arguments to an Acquire, as resp/commands/ declares them
     node/leader.py                batches the commands of one event-loop turn into a log entry
     raft/core.py                  returns a Ready: what to persist, and what to send before and after
     node/turn.py                  processes the Ready: send, write, start a sync, apply, reply

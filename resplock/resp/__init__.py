@@ -14,9 +14,10 @@ Pure. The modules, in the order in which a command passes through them:
       reply_schemas.py    reply schemas of the LOCK commands
       history_schemas.py  reply schemas of LOCK.HISTORY and LOCK.WAITS
       error_codes.py      error codes
-    binder.py             generates the binders, which turn argv into an Operation, Query or LocalCall
-      validation.py       the integer parsers and error factories that binders use
-    lock_cycle.py         a fast path that binds the usual acquire and release of the official clients
+    binder.py             builds the binders, which turn argv into an Operation, Query or LocalCall
+      readers.py          the parts of a binder, one for each kind of argument
+      validation.py       the errors for invalid arguments
+      local_call.py       a bound node-local command
     replies.py            encodes results and values as RESP2 or RESP3
       quoting.py          quotes client bytes in error messages
       limit_errors.py     recognizes and explains the errors for resplock's own limits

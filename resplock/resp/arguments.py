@@ -125,7 +125,6 @@ class IntegerErrors(msgspec.Struct, frozen=True):
 class Integer(Argument, frozen=True, kw_only=True):
     """A decimal integer from `minimum` to `maximum`, without a plus sign, spaces or leading zeros.
 
-    cached: whether to cache parsed values, for arguments such as TTLs that have a few common values.
     bounded_by: the field name of an earlier argument that this one must not exceed.
     errors: the error messages for Redis commands. resplock's own commands report the range instead.
     """
@@ -135,7 +134,6 @@ class Integer(Argument, frozen=True, kw_only=True):
     unit: str = ""
     note: str = ""
     unix_time: bool = False
-    cached: bool = False
     bounded_by: str = ""
     errors: IntegerErrors = IntegerErrors()
 

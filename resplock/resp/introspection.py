@@ -27,11 +27,11 @@ from resplock.resp.arguments import (
     PureToken,
     format_syntax,
 )
-from resplock.resp.binder import LocalCall
 from resplock.resp.command import Command
 from resplock.resp.commands import COMMANDS, find, find_by_full_name
 from resplock.resp.flags import Flag
 from resplock.resp.keys import KeySpec
+from resplock.resp.local_call import LocalCall
 from resplock.resp.values import Constant, RespSet, SimpleString
 
 

@@ -41,7 +41,7 @@ class KeyFinder:
     """Extracts the keys from one command's argv.
 
     first: the index of the first argument.
-    can_repeat: whether an option can be repeated, with the last one winning. Generated binders reject that.
+    can_repeat: whether an option can be repeated, with the last one winning. Binders reject that.
     """
 
     def __init__(self, arguments: tuple[Argument, ...], first: int, *, can_repeat: bool) -> None:

@@ -67,7 +67,7 @@ _PREFIXES: Final = (
     r"Error compiling (?:script \(new function\)|function): ",
     "Error registering functions: ",
     r"user_(?:script|function):\d+: ",
-    r"[A-Z][A-Z. -]{1,31}: ",  # the command that a generated binder names
+    r"[A-Z][A-Z. -]{1,31}: ",  # the command that a binder names
 )
 _TEXTS: Final = (*_LIMITS, *(REWORDED[text] for text in _LIMITS if text in REWORDED))
 _LIMIT_ERROR: Final = re.compile(

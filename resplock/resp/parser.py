@@ -31,7 +31,7 @@ The parser is intentionally stricter than Redis 7 in these cases:
 """
 
 import re
-from typing import Final, final
+from typing import TYPE_CHECKING, Final, final
 
 from resplock.errors import ProtocolError
 from resplock.limits import (
@@ -49,13 +49,18 @@ from resplock.limits import (
 from resplock.redis.value_arguments import is_value
 from resplock.resp.oversized import Oversized
 
+if TYPE_CHECKING:
+    from mypy_extensions import i64  # an `int` without overflow checks in the compiled build
+
 CRLF: Final = b"\r\n"
 ARRAY: Final = 0x2A  # *
 BULK: Final = 0x24  # $
 TLS_HANDSHAKE: Final = 0x16
 _CR: Final = 0x0D
 _LF: Final = 0x0A
+_MINUS: Final = 0x2D
 _DIGIT_0: Final = 0x30
+_INTEGER_DIGITS_MAX: Final = 19
 
 INLINE_BYTES_UNAUTHENTICATED_MAX = (
     ARGUMENTS_UNAUTHENTICATED_MAX * ARGUMENT_BYTES_UNAUTHENTICATED_MAX
@@ -91,9 +96,6 @@ assert _FAST_ARGUMENT_BYTES_MAX <= ARGUMENT_BYTES_MAX
 assert _FAST_ARGUMENTS_MAX * _FAST_ARGUMENT_BYTES_MAX <= COMMAND_BYTES_MAX
 
 # --- patterns ------------------------------------------------------------------------------------
-
-match_integer = re.compile(rb"0|-?[1-9][0-9]{0,18}").fullmatch
-"""Match a decimal integer as Redis's string2ll does: no plus sign, leading zero or negative zero."""
 
 match_empty_commands = re.compile(rb"(?:[ \t\r\x0b\x0c]{0,64}\n|\*(?:0|-[1-9])\r\n){1,256}").match
 """Match a run of blank lines and empty arrays, so that a flood of them is not parsed one by one."""
@@ -549,11 +551,24 @@ def decode_escape(match: re.Match[bytes]) -> bytes:
 
 
 def parse_integer(text: bytes) -> int | None:
-    """Parse a canonical signed 64-bit integer like Redis's string2ll. Return None if it is invalid."""
-    if match_integer(text) is None:
+    """Parse a signed 64-bit integer like Redis's string2ll. Return None if it is invalid.
+
+    A plus sign, a leading zero and negative zero are invalid.
+    """
+    size: i64 = len(text)
+    start: i64 = 1 if size > 1 and text[0] == _MINUS else 0
+    if size == 0 or (size > 1 and text[start] == _DIGIT_0):
         return None
-    value = int(text)
-    return value if -(2**63) <= value < 2**63 else None
+    if size - start >= _INTEGER_DIGITS_MAX:  # the loop below could overflow
+        is_valid = size - start == _INTEGER_DIGITS_MAX and text[start:].isdigit()
+        return int(text) if is_valid and -(2**63) <= int(text) < 2**63 else None
+    value: i64 = 0
+    for at in range(start, size):
+        digit: i64 = text[at] - _DIGIT_0
+        if not 0 <= digit <= 9:
+            return None
+        value = 10 * value + digit
+    return -value if start else value
 
 
 def printable(byte: int) -> str:

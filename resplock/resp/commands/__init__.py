@@ -10,7 +10,7 @@ from dataclasses import replace
 
 from resplock.errors import CommandError
 from resplock.redis.unsupported import explanation
-from resplock.resp.binder import BoundCommand, LocalCall
+from resplock.resp.binder import BoundCommand
 from resplock.resp.command import Command, Group, Route
 from resplock.resp.commands import (
     acl_commands,
@@ -35,6 +35,7 @@ from resplock.resp.commands import (
     transaction_commands,
 )
 from resplock.resp.flags import Flag
+from resplock.resp.local_call import LocalCall
 from resplock.resp.quoting import QUOTED_BYTES_MAX, verbatim
 from resplock.resp.suggestions import Suggestions
 

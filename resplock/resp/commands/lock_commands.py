@@ -72,12 +72,8 @@ _GLOSSARY = Glossary(
         "version": _VERSION,
         "VERSION": _VERSION,
         "SEQUENCE": Integer(minimum=1, maximum=limits.VERSION_MAX),
-        "TTL": Integer(
-            maximum=limits.TTL_MS_MAX, unit="milliseconds", note="0 = no expiry", cached=True
-        ),
-        "WAIT": Integer(
-            maximum=limits.WAIT_MS_MAX, unit="milliseconds", note="0 = do not wait", cached=True
-        ),
+        "TTL": Integer(maximum=limits.TTL_MS_MAX, unit="milliseconds", note="0 = no expiry"),
+        "WAIT": Integer(maximum=limits.WAIT_MS_MAX, unit="milliseconds", note="0 = do not wait"),
         "PRIORITY": Integer(minimum=limits.PRIORITY_MIN, maximum=limits.PRIORITY_MAX),
         "LIMIT n": Integer(field="limit", error_label="LIMIT", minimum=1, maximum=limits.LIMIT_MAX),
         "PERMITS": Integer(
@@ -102,7 +98,7 @@ _GLOSSARY = Glossary(
         "AFTER": Integer(
             field="expires_after", minimum=1, unit="unix milliseconds", unix_time=True
         ),
-        "COUNT": Integer(minimum=1, maximum=limits.LIST_COUNT_MAX, cached=True),
+        "COUNT": Integer(minimum=1, maximum=limits.LIST_COUNT_MAX),
     },
 )
 
@@ -363,9 +359,7 @@ COMMANDS = (
             "options", ops.AcquireOptions, always={"blocking": False}, extended=_EXTENDED_OPTIONS
         ),
         conflicts=_CONFLICTS,
-        where={
-            "WAIT": Integer(minimum=1, maximum=limits.WAIT_MS_MAX, unit="milliseconds", cached=True)
-        },
+        where={"WAIT": Integer(minimum=1, maximum=limits.WAIT_MS_MAX, unit="milliseconds")},
     )(f"""
         LOCK.ENQUEUE key owner [TTL ms] [WAIT ms] [PRIORITY n] [SHARED] [LIMIT n [PERMITS k] [SLOT]]
             [REENTRANT] [REQUEST id] [ONCLOSE <RELEASE | KEEP>] [DELAY ms] [ATLEAST ms]

@@ -24,7 +24,7 @@ Some commands cover the clients of all nodes; `fanout.py` fans them out to the o
 
 from typing import Any
 
-from resplock.resp.binder import LocalCall
+from resplock.resp.local_call import LocalCall
 from resplock.server.clients.connection import Connection
 from resplock.server.handlers import acl as acl_handlers
 from resplock.server.handlers import client_list as client_list_handlers

@@ -22,10 +22,10 @@ from resplock.errors import CommandError
 from resplock.operations import AclDelUser, AclSetUser, Numbers, Operation, Result, Selector, User
 from resplock.resp import introspection
 from resplock.resp.access import COMMAND_CATALOG, SCRIPT_CALLABLE_COMMANDS
-from resplock.resp.binder import LocalCall
 from resplock.resp.commands import find
+from resplock.resp.local_call import LocalCall
+from resplock.resp.parser import parse_integer
 from resplock.resp.quoting import verbatim
-from resplock.resp.validation import parse_integer
 from resplock.resp.values import RespSet
 from resplock.server.clients.access_control.access import DEFAULT_USER, Access
 from resplock.server.clients.connection import Connection

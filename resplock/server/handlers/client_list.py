@@ -7,7 +7,7 @@ from resplock.acl.permissions import Permissions
 from resplock.errors import CommandError
 from resplock.node.submissions import Submission
 from resplock.operations import Cancelled, ClientId, Result, Unblock, User
-from resplock.resp.binder import LocalCall
+from resplock.resp.local_call import LocalCall
 from resplock.resp.quoting import verbatim
 from resplock.resp.values import VerbatimString
 from resplock.server.clients.connection import Connection

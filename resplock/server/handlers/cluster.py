@@ -7,7 +7,7 @@ None until there has been one.
 from typing import Any
 
 from resplock.limits import LIST_COUNT_MAX, SLOTS
-from resplock.resp.binder import LocalCall
+from resplock.resp.local_call import LocalCall
 from resplock.resp.values import VerbatimString
 from resplock.server.clients.connection import Connection
 from resplock.server.clients.topology import SHARD_NAME, ClusterView, NodeView

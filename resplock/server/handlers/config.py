@@ -11,9 +11,9 @@ from resplock import limits
 from resplock.config import LogLevel
 from resplock.errors import CommandError
 from resplock.keys import glob
-from resplock.resp.binder import LocalCall
+from resplock.resp.local_call import LocalCall
+from resplock.resp.parser import parse_integer
 from resplock.resp.quoting import verbatim
-from resplock.resp.validation import parse_integer
 from resplock.server.clients.connection import Connection
 from resplock.server.handlers import tls_settings
 from resplock.server.handlers.context import OK, Handler, ServerContext

@@ -10,7 +10,7 @@ import msgspec
 import structlog
 
 from resplock.config import Settings
-from resplock.resp.binder import LocalCall
+from resplock.resp.local_call import LocalCall
 from resplock.resp.values import SimpleString
 from resplock.server.clients.connection import Connection
 from resplock.server.clients.registry import Clients

@@ -21,8 +21,8 @@ from msgspec.structs import replace
 from resplock import limits
 from resplock.errors import CommandError
 from resplock.node.messages import FanoutMessage, FanoutReply, FanoutRequest
-from resplock.resp.binder import LocalCall
 from resplock.resp.commands import find
+from resplock.resp.local_call import LocalCall
 from resplock.resp.values import ErrorValue
 from resplock.server.clients.connection import Connection
 from resplock.server.clients.dispatch import NO_REPLY, REPLIES_LATER

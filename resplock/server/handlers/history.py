@@ -12,8 +12,8 @@ import structlog
 
 from resplock import limits
 from resplock.errors import CommandError
-from resplock.resp.binder import LocalCall
 from resplock.resp.commands import find
+from resplock.resp.local_call import LocalCall
 from resplock.resp.replies import encode
 from resplock.resp.values import Encoded, ErrorValue
 from resplock.server.clients.connection import Connection

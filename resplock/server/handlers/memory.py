@@ -5,7 +5,7 @@ import sys
 from pathlib import Path
 from typing import Any
 
-from resplock.resp.binder import LocalCall
+from resplock.resp.local_call import LocalCall
 from resplock.resp.values import VerbatimString
 from resplock.server.clients.connection import Connection
 from resplock.server.handlers.context import OK, Handler, ServerContext

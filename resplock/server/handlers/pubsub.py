@@ -10,7 +10,7 @@ from typing import Any
 
 from resplock.acl.server_channels import may_list
 from resplock.errors import CommandError
-from resplock.resp.binder import LocalCall
+from resplock.resp.local_call import LocalCall
 from resplock.resp.values import Push
 from resplock.server.clients.connection import Connection
 from resplock.server.clients.dispatch import NO_REPLY

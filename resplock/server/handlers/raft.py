@@ -26,7 +26,7 @@ from resplock.raft.configurations import blocked_ids
 from resplock.raft.entries import Member
 from resplock.raft.status import PeerStatus
 from resplock.resp.access import COMMAND_CATALOG
-from resplock.resp.binder import LocalCall
+from resplock.resp.local_call import LocalCall
 from resplock.server.clients.connection import Connection
 from resplock.server.clients.dispatch import REPLIES_LATER
 from resplock.server.clients.topology import NodeView

@@ -7,7 +7,7 @@ import asyncio
 from collections.abc import Callable
 from typing import Any
 
-from resplock.resp.binder import LocalCall
+from resplock.resp.local_call import LocalCall
 from resplock.server.clients.connection import Connection
 from resplock.server.clients.dispatch import REPLIES_LATER
 from resplock.server.clocks import now_ms

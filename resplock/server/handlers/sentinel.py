@@ -7,7 +7,7 @@ constants.
 from typing import Any
 
 from resplock.errors import CommandError
-from resplock.resp.binder import LocalCall
+from resplock.resp.local_call import LocalCall
 from resplock.resp.values import SimpleString
 from resplock.server.clients.connection import Connection
 from resplock.server.clients.topology import ClusterView, NodeView

@@ -5,7 +5,7 @@ from typing import Any
 from resplock import limits
 from resplock.errors import CommandError
 from resplock.resp import introspection
-from resplock.resp.binder import LocalCall
+from resplock.resp.local_call import LocalCall
 from resplock.resp.values import VerbatimString
 from resplock.server.clients.connection import Connection
 from resplock.server.clients.dispatch import NO_REPLY

@@ -9,7 +9,7 @@ import msgspec
 
 from resplock.errors import CommandError, StorageError
 from resplock.raft.entries import SnapshotMeta
-from resplock.resp.binder import LocalCall
+from resplock.resp.local_call import LocalCall
 from resplock.resp.values import SimpleString
 from resplock.server.clients.connection import Connection
 from resplock.server.clients.dispatch import REPLIES_LATER

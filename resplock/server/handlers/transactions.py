@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from resplock.resp.binder import LocalCall
+from resplock.resp.local_call import LocalCall
 from resplock.server.clients import transaction_commands
 from resplock.server.clients.connection import Connection
 from resplock.server.handlers.context import OK, Handler, ServerContext

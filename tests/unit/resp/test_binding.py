@@ -2,7 +2,6 @@
 
 import itertools
 import re
-import traceback
 from typing import Any
 
 import pytest
@@ -13,7 +12,6 @@ from resplock import limits
 from resplock import operations as ops
 from resplock.errors import CommandError
 from resplock.redis.payloads import FUNCTIONS, STRING, encode_payload
-from resplock.resp import validation
 from resplock.resp.arguments import (
     Argument,
     Block,
@@ -25,11 +23,12 @@ from resplock.resp.arguments import (
     PureToken,
     Text,
 )
-from resplock.resp.binder import BoundCommand, LocalCall
+from resplock.resp.binder import BoundCommand
 from resplock.resp.commands import COMMANDS, Command, Group, find
+from resplock.resp.local_call import LocalCall
 from resplock.resp.page_parser import ArgumentTypes
+from resplock.resp.parser import parse_integer
 from resplock.resp.replies import encode_error
-from resplock.resp.validation import parse_integer
 from resplock.types import LockName, lock_name
 from tests.unit.resp.real_redis import RealRedis
 
@@ -843,19 +842,8 @@ def test_ttl_is_accepted_only_within_range(ttl: int) -> None:
     argv = words(f"LOCK.ACQUIRE k o TTL {ttl}")
     if 0 <= ttl <= limits.TTL_MS_MAX:
         assert bind(argv).ttl_ms == ttl
-        assert bind(argv).ttl_ms is bind(argv).ttl_ms  # equal TTLs share one int
     else:
         assert "TTL must be" in error_of(argv)
-
-
-def test_parsed_integer_cache_is_bounded() -> None:
-    for ttl in range(3 * validation.INTEGERS_CACHED_MAX):
-        assert bind(f"LOCK.ACQUIRE k o TTL {ttl}").ttl_ms == ttl
-    assert all(
-        len(known) <= validation.INTEGERS_CACHED_MAX for known in validation.integer_caches.values()
-    )
-    assert "got '99999999999'" in error_of("LOCK.ACQUIRE k o TTL 99999999999")
-    assert not any(b"99999999999" in known for known in validation.integer_caches.values())
 
 
 def test_options_bind_in_any_order() -> None:
@@ -994,14 +982,6 @@ def test_too_few_arguments_give_arity_error() -> None:
             argv = [*head, *[b"1"] * (count - len(head))]
             expected = f"wrong number of arguments for '{command.full_name}' command"
             assert error_of(argv).startswith(f"ERR {expected}")
-
-
-def test_traceback_shows_generated_binder_source() -> None:
-    with pytest.raises(CommandError) as caught:
-        bind("LOCK.ACQUIRE k o TTL x")
-    shown = "".join(traceback.format_tb(caught.value.__traceback__))
-    assert "<binder of LOCK.ACQUIRE>" in shown
-    assert "v_ttl_ms = parse_ttl_ms(word)" in shown
 
 
 # --- syntax forms in isolation --------------------------------------------------------------------

@@ -8,10 +8,10 @@ import pytest
 from resplock.operations import BlockingPop, Publish
 from resplock.resp import introspection
 from resplock.resp.arguments import Argument, Key, PureToken, format_syntax
-from resplock.resp.binder import LocalCall
 from resplock.resp.command import Command, Flag, Group, Route
 from resplock.resp.commands import COMMANDS
 from resplock.resp.error_codes import ERROR_CODES
+from resplock.resp.local_call import LocalCall
 from resplock.resp.replies import encode
 from resplock.resp.reply_schemas import RespType
 from tests.framework.behaviors import documented_behaviors

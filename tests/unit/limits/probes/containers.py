@@ -2,11 +2,10 @@
 
 from binascii import crc32
 from typing import Any
-from unittest.mock import Mock, patch
+from unittest.mock import patch
 
 from resplock import levels, limits
 from resplock import operations as ops
-from resplock.resp import validation
 from resplock.state.components import sorted_slots
 from resplock.state.components.collections import ELEMENT_BYTES
 from resplock.state.components.reply_cache import ReplyCache, _connection_keys, connection_key
@@ -148,12 +147,3 @@ probe("state.containers.interning._OWNER_BYTES_MAX")(lambda n: interns(["o" * n]
 probe("state.redis.element_scans._SINGLE_PAGE_MAX")(
     lambda n: last_reply(f"SADD k {words(n)}", "SSCAN k 0")[0] == b"0"
 )
-
-
-@probe("resp.validation.INTEGERS_CACHED_MAX")
-def cached_integers(n: int) -> bool:
-    cache: dict[bytes, int] = {}
-    with patch.object(validation, "integer_cache", return_value=cache):
-        parse = validation.integer_parser(Mock(minimum=0, maximum=n), Mock())
-    assert [parse(b"%d" % number) for number in range(n)] == list(range(n))
-    return len(cache) == n

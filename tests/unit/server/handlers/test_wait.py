@@ -8,8 +8,8 @@ from unittest.mock import Mock
 import pytest
 
 from resplock.errors import CommandError
-from resplock.resp.binder import LocalCall
 from resplock.resp.commands import COMMANDS
+from resplock.resp.local_call import LocalCall
 from resplock.server.clients.dispatch import REPLIES_LATER
 from resplock.server.handlers import replication
 

@@ -14,8 +14,8 @@ from resplock import limits
 from resplock.errors import CommandError
 from resplock.operations import Eval, Exec, ExecResult, LoggedQuery, Query, ScriptReply
 from resplock.redis.data_types import GRAMMARS
-from resplock.resp.binder import LocalCall
 from resplock.resp.commands import find
+from resplock.resp.local_call import LocalCall
 from resplock.resp.replies import encode_error, encode_result
 from tests.framework.table_invariants import check_table
 from tests.framework.tiers import sampled

@@ -6,8 +6,8 @@ from typing import Any
 from resplock import levels
 from resplock.errors import CommandError
 from resplock.operations import Query, SetUnixOffset
-from resplock.resp.binder import LocalCall
 from resplock.resp.commands import find
+from resplock.resp.local_call import LocalCall
 from resplock.resp.replies import encode_error, encode_result
 from resplock.state import queries
 from tests.unit.resp.real_redis import parsed
