@@ -3,12 +3,10 @@
 Pure. This is a module of its own so that the compiled build can call it directly for every command.
 """
 
-from typing import Final, cast
+from typing import cast
 
 from resplock.operations.locks import Acquire, AcquireAll, AcquireExtended
 from resplock.operations.transactions import Operation
-
-_WITH_OPTIONS: Final = frozenset({Acquire, AcquireExtended, AcquireAll})
 
 
 def is_connection_bound(operation: Operation) -> bool:
@@ -16,7 +14,8 @@ def is_connection_bound(operation: Operation) -> bool:
 
     If so, `options.client` must identify the connection.
     """
-    if type(operation) not in _WITH_OPTIONS:
+    kind = type(operation)
+    if kind is not Acquire and kind is not AcquireExtended and kind is not AcquireAll:
         return False
     options = cast("Acquire", operation).options
     # ONCLOSE holds and blocking waits end with the connection; a LOCK.ENQUEUE entry alone does not.

@@ -27,8 +27,8 @@ _SIZES: Final[dict[type, Callable[[Any], int]]] = {
     Members: lambda result: _total_bytes(result.members),
     PoppedItems: lambda result: _total_bytes(result.items),
     ScoredMember: lambda result: len(result.member),
-    ScoredMembers: lambda result: _total_bytes(member for member, _ in result.pairs),
-    PoppedScores: lambda result: _total_bytes(member for member, _ in result.pairs),
+    ScoredMembers: lambda result: _total_bytes([member for member, _ in result.pairs]),
+    PoppedScores: lambda result: _total_bytes([member for member, _ in result.pairs]),
     BlockingPopResult: lambda result: result.size,
 }
 POP_RESULT_TYPES: Final = frozenset(_SIZES)

@@ -477,20 +477,20 @@ def take_canonical(data: bytes, start: int, found: list[list[bytes]], limit: int
     return start
 
 
-def _read_canonical(data: bytes, at: int, arguments: list[bytes]) -> int:
+def _read_canonical(data: bytes, at: i64, arguments: list[bytes]) -> i64:
     """Read the command at `at` into `arguments`, and return its end; 0 if the fast path does not apply.
 
     The headers are read byte by byte, so that the compiled build allocates nothing but the arguments.
     """
-    size = len(data)
-    count = 0  # until the array header has been read
+    size: i64 = len(data)
+    count: i64 = 0  # until the array header has been read
     while at + 3 < size and data[at] == (BULK if count else ARRAY):
-        number = data[at + 1] - _DIGIT_0
+        number: i64 = data[at + 1] - _DIGIT_0
         if not 0 <= number <= 9:
             return 0
         at += 2
         while (byte := data[at]) != _CR:
-            digit = byte - _DIGIT_0
+            digit: i64 = byte - _DIGIT_0
             # `0 < number` rejects a leading zero, and `at + 2 < size` keeps the next two reads in range.
             if not (0 <= digit <= 9 and 0 < number < _FAST_ARGUMENT_BYTES_MAX and at + 2 < size):
                 return 0

@@ -71,9 +71,8 @@ class BindErrors:
         )
 
     def conflicting_options(self, conflict: Conflict) -> CommandError:
-        return self._error(
-            f"{conflict.first} and {conflict.second} are mutually exclusive: {conflict.reason}"
-        )
+        options = f"{conflict.first} and {conflict.second}"
+        return self._error(f"{options} are mutually exclusive: {conflict.reason}")
 
 
 class RedisBindErrors(BindErrors):

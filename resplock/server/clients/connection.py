@@ -18,6 +18,7 @@ like an unknown command.
 """
 
 import asyncio
+from abc import ABC, abstractmethod
 from collections.abc import Callable, Sequence
 from socket import socket
 from typing import Any, Final, cast, final, override
@@ -28,7 +29,7 @@ from resplock.errors import ProtocolError
 from resplock.limits import PUBSUB_BUFFER_BYTES_MAX, SHORT_MESSAGE_BYTES_MAX
 from resplock.node.submissions import Submission
 from resplock.operations import NoLeader, Operation, Result, pack_sender
-from resplock.operations.pop_results import POP_RESULT_TYPES, popped_bytes
+from resplock.operations.pop_results import popped_bytes
 from resplock.resp.commands import Route
 from resplock.resp.values import ErrorValue
 from resplock.server.clients.access_control.access import Access
@@ -71,8 +72,17 @@ _SHUTTING_DOWN = ErrorValue(
 )
 _SHUTTING_DOWN_POP = ErrorValue("UNBLOCKED", "this node is shutting down: retry on another node")
 
-type Schedule = Callable[[Connection, list[list[bytes]]], int]
-"""Starts commands until one has to wait, and returns how many have started; see `Scheduler.run`."""
+
+class CommandScheduler(ABC):
+    """The `Scheduler`, which imports this module. The compiled build calls a base class directly."""
+
+    @abstractmethod
+    def run(self, connection: Connection, commands: list[list[bytes]]) -> int:
+        """Start commands until one has to wait or the connection closes. Return how many have started."""
+
+
+def _has_large_pop(results: Sequence[Result]) -> bool:
+    return any(popped_bytes(result) > _LARGE_REPLY_BYTES for result in results)
 
 
 @final
@@ -83,12 +93,12 @@ class Connection(asyncio.Protocol):
         self,
         registry: Registry[Connection],
         engine: Engine,
-        schedule: Schedule,
+        scheduler: CommandScheduler,
         accepted: socket | None,
     ) -> None:
         self._registry = registry
         self._engine = engine
-        self._schedule = schedule
+        self._scheduler = scheduler
         self.id = 0
         self.address = ""
         self.local_address = ""
@@ -234,7 +244,7 @@ class Connection(asyncio.Protocol):
 
     def _run(self, commands: list[list[bytes]]) -> None:
         """Run commands until one has to wait, and keep the remaining commands for `resume`."""
-        done = self._schedule(self, commands)
+        done = self._scheduler.run(self, commands)
         if done < len(commands) and not self.is_closed:
             self.input.parsed += commands[done:]
 
@@ -298,10 +308,10 @@ class Connection(asyncio.Protocol):
             if is_blocking and results:
                 self.attachment.return_undelivered(results[0])
             return
-        if POP_RESULT_TYPES.isdisjoint(map(type, results)) or not self.replies.is_writing:
-            self.output.deliver(results, submission.commands)
-        else:
+        if self.replies.is_writing and _has_large_pop(results):
             self._deliver_pops(results, submission.commands)
+        else:
+            self.output.deliver(results, submission.commands)
         if self.login.access.quotas is not None:
             self.login.access.count_rejected_results(results)
         if type(results[-1]) is NoLeader:
@@ -312,11 +322,9 @@ class Connection(asyncio.Protocol):
             self.resume()
 
     def _deliver_pops(self, results: Sequence[Result], commands: Sequence[object]) -> None:
-        """Send results that may be large. Unlike those of reads and scripts, they have no budget yet."""
+        """Send results with large pops. Unlike those of reads and scripts, these have no budget yet."""
         sizes = [popped_bytes(result) for result in results]
-        if max(sizes) <= _LARGE_REPLY_BYTES or (
-            self.endpoint.can_write and self._registry.output_sender.try_reserve(sum(sizes))
-        ):
+        if self.endpoint.can_write and self._registry.output_sender.try_reserve(sum(sizes)):
             self.output.deliver(results, commands)
             return
         for at, result in enumerate(results):

@@ -10,7 +10,7 @@ of command type (a query after outstanding operations, an operation after a quer
 either), the remaining commands wait until all outstanding ones have replies.
 """
 
-from typing import Any, final
+from typing import Any, final, override
 
 from resplock import limits
 from resplock.errors import CommandError
@@ -20,7 +20,7 @@ from resplock.operations.connection_bound import is_connection_bound
 from resplock.resp.commands import Command, Flag, Route, find
 from resplock.resp.oversized import Oversized
 from resplock.resp.values import ErrorValue
-from resplock.server.clients.connection import Connection
+from resplock.server.clients.connection import CommandScheduler, Connection
 from resplock.server.clients.dispatch import Dispatcher
 from resplock.server.clients.parts.async_waits import may_follow_wait
 from resplock.server.clients.registry_interface import Registry
@@ -29,7 +29,7 @@ from resplock.state.redis.native import is_cheap_call
 
 
 @final
-class Scheduler:
+class Scheduler(CommandScheduler):
     """Starts the commands of all connections of one server."""
 
     def __init__(self, registry: Registry[Connection], dispatcher: Dispatcher, node: Node) -> None:
@@ -37,8 +37,8 @@ class Scheduler:
         self._registry = registry
         self._dispatcher = dispatcher
 
+    @override
     def run(self, connection: Connection, commands: list[list[bytes]]) -> int:
-        """Start commands until one has to wait or the connection closes. Return how many have started."""
         if not connection.is_monitored:
             return self._run_unmonitored(connection, commands, commands[-1])
         done = 0
