@@ -3,20 +3,19 @@
 Pure. `encode` takes Python values, for node-local commands. `encode_result` takes the results of operations
 and queries. Hot paths index the encoder tables (such as `ENCODERS`) by type directly.
 
-Map encoders are generated from the declarations in `reply_schemas.py`: one template per protocol, filled by
-`%` with the values from an `attrgetter`. This is faster than joining pieces, and encoding `Granted`, the most
-frequent reply, takes little more than one call into C.
+Map encoders are built from the declarations in `reply_schemas.py`.
 
 Invariant: an error message never contains CR, LF or NUL, so client input cannot end the line early.
 
 Source: the Redis serialization protocol specification, https://redis.io/docs/reference/protocol-spec
 """
 
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable
 from functools import cache
 from itertools import chain
 from operator import attrgetter
-from typing import Any, Final
+from sys import intern
+from typing import Any, Final, final
 
 import msgspec
 
@@ -50,8 +49,6 @@ PRECOMPUTED_HUNDREDTHS: Final = 512
 
 type Encoder = Callable[[Any], bytes]
 type Encoders = dict[type[Any], Encoder]
-type PipelineEncoder = Callable[[Sequence[Any]], bytes]
-type PipelineEncoders = dict[type[Any], PipelineEncoder]
 
 
 # --- Python values -------------------------------------------------------------------------------
@@ -111,7 +108,7 @@ def _integer(value: int) -> bytes:
     if 0 <= value < PRECOMPUTED_INTEGERS:
         return _INTEGERS[value]
     # Not an assertion, which would stop each node that a client sends the same command to.
-    if not -(2**63) <= value < 2**63:
+    if value.bit_length() > 63 and value != -(2**63):
         raise OverflowError(f"{value} does not fit into a RESP integer, which has 64 bits")
     return b":%d\r\n" % value
 
@@ -232,7 +229,7 @@ def _hundredths(protocol: int) -> Encoder:
 
 
 def _field_encoder(field: Field, protocol: int) -> Encoder | None:
-    """Return the encoder of a field's value, or None for an integer, which the template formats itself."""
+    """Return the encoder of a field's value, or None for an integer, which `_MapValue` formats itself."""
     values = VALUE_ENCODERS[protocol]
     if field.name == "key":
         return _key
@@ -267,11 +264,11 @@ def _client(client: ops.ClientId) -> bytes:
 
 def _maps_encoder(fields: tuple[Field, ...], protocol: int) -> Encoder:
     """Return the encoder of an array of maps."""
-    encode_map = _map_encoder(fields, protocol)
+    encode_map: Encoder = _MapEncoder(fields, protocol)
     if optional := [field for field in fields if field.optional]:
         [one] = optional
         others = tuple([field for field in fields if field is not one])
-        encode_map = _omit_if_none_encoder(one, encode_map, _map_encoder(others, protocol))
+        encode_map = _omit_if_none_encoder(one, encode_map, _MapEncoder(others, protocol))
     return lambda items: b"*%d\r\n%b" % (len(items), b"".join(map(encode_map, items)))
 
 
@@ -281,46 +278,49 @@ def _omit_if_none_encoder(field: Field, with_field: Encoder, without_field: Enco
     return lambda item: without_field(item) if read(item) is None else with_field(item)
 
 
-def _map_template(fields: tuple[Field, ...], protocol: int) -> tuple[bytes, list[Field]]:
-    """Return the `%` template of a declared map, and the non-constant fields that fill it."""
-    value = VALUE_ENCODERS[protocol]
-    count = len(fields)
-    template = b"%%%d\r\n" % count if protocol == 3 else b"*%d\r\n" % (2 * count)
-    template = template.replace(b"%", b"%%")
-    varying: list[Field] = []
-    for field in fields:
-        template += _text(field.name).replace(b"%", b"%%")
-        if field.constant is not None:
-            template += value[type(field.constant)](field.constant).replace(b"%", b"%%")
-            continue
-        template += b":%d\r\n" if _field_encoder(field, protocol) is None else b"%b"
-        varying.append(field)
-    return template, varying
+@final
+class _MapValue:
+    """A value of a map that is read from the result."""
+
+    def __init__(self, field: Field, protocol: int) -> None:
+        self.path: Final = [intern(name) for name in field.attribute.split(".")]
+        self.encoder: Final = _field_encoder(field, protocol)
+
+    def encode(self, result: object) -> bytes:
+        value: Any = result
+        for name in self.path:
+            value = getattr(value, name)
+        if self.encoder is not None:
+            return self.encoder(value)
+        number: int = value
+        return b"%d" % number
 
 
-def _map_encoder(fields: tuple[Field, ...], protocol: int) -> Encoder:
-    """Return the encoder of a declared map."""
-    template, varying = _map_template(fields, protocol)
-    conversions = [
-        (position, convert)
-        for position, field in enumerate(varying)
-        if (convert := _field_encoder(field, protocol)) is not None
-    ]
-    read: Callable[[Any], Any] = attrgetter(*[field.attribute for field in varying])
-    # With one attribute, `attrgetter` returns a bare value, which `encode_map` could not convert.
-    if len(varying) == 1:
-        assert not conversions, varying
-        return lambda outcome: template % read(outcome)
-    if not conversions:
-        return lambda outcome: template % read(outcome)
+@final
+class _MapEncoder:
+    """A declared map, of which everything but the varying values is encoded in advance."""
 
-    def encode_map(outcome: Any) -> bytes:
-        values = list(read(outcome))
-        for position, convert in conversions:
-            values[position] = convert(values[position])
-        return template % tuple(values)
+    def __init__(self, fields: tuple[Field, ...], protocol: int) -> None:
+        self._values: Final[list[_MapValue]] = []
+        self._parts: Final = [
+            b"%%%d\r\n" % len(fields) if protocol == 3 else b"*%d\r\n" % (2 * len(fields))
+        ]
+        """The fixed parts, with a placeholder for a value between each two."""
+        for field in fields:
+            self._parts[-1] += _text(field.name)
+            if field.constant is not None:
+                self._parts[-1] += encode(field.constant, protocol)
+                continue
+            self._values.append(_MapValue(field, protocol))
+            before, after = (b":", b"\r\n") if self._values[-1].encoder is None else (b"", b"")
+            self._parts[-1] += before
+            self._parts.extend((b"", after))
 
-    return encode_map
+    def __call__(self, result: object) -> bytes:
+        parts = self._parts.copy()
+        for number, value in enumerate(self._values):
+            parts[2 * number + 1] = value.encode(result)
+        return b"".join(parts)
 
 
 def _optional_map_encoder(reply: Reply, protocol: int) -> Encoder:
@@ -345,7 +345,7 @@ def _optional_map_encoder(reply: Reply, protocol: int) -> Encoder:
         if encoder is None:
             omitted = {field for at, field in enumerate(optional) if not present & 1 << at}
             fields = tuple([field for field in reply.fields if field not in omitted])
-            encoder = encoders[present] = _map_encoder(fields, protocol)
+            encoder = encoders[present] = _MapEncoder(fields, protocol)
         return encoder(answer)
 
     return encode_optional_map
@@ -617,7 +617,7 @@ def _released_encoder(protocol: int) -> Encoder:
 
     The usual reply (no reentrant holds left, no waiter promoted) is precomputed.
     """
-    encode_map = _map_encoder(reply_schemas.RELEASED.fields, protocol)
+    encode_map = _MapEncoder(reply_schemas.RELEASED.fields, protocol)
     usual = encode_map(ops.Released())
 
     def released(outcome: ops.Released) -> bytes:
@@ -631,18 +631,18 @@ def _released_encoder(protocol: int) -> Encoder:
 def _operation_encoders(protocol: int) -> Encoders:
     """Return the encoders for the results of operations. `Blocked` has none because it is never sent."""
     return {
-        ops.Granted: _map_encoder(reply_schemas.GRANTED.fields, protocol),
-        ops.GrantedWithSlot: _map_encoder(reply_schemas.GRANTED_SLOT.fields, protocol),
-        ops.Held: _map_encoder(reply_schemas.HELD.fields, protocol),
-        ops.TimedOut: _map_encoder(reply_schemas.TIMEOUT.fields, protocol),
-        ops.HeldAtHolderLimit: _map_encoder(reply_schemas.HELD_AT_HOLDER_LIMIT.fields, protocol),
-        ops.TimedOutAtHolderLimit: _map_encoder(
+        ops.Granted: _MapEncoder(reply_schemas.GRANTED.fields, protocol),
+        ops.GrantedWithSlot: _MapEncoder(reply_schemas.GRANTED_SLOT.fields, protocol),
+        ops.Held: _MapEncoder(reply_schemas.HELD.fields, protocol),
+        ops.TimedOut: _MapEncoder(reply_schemas.TIMEOUT.fields, protocol),
+        ops.HeldAtHolderLimit: _MapEncoder(reply_schemas.HELD_AT_HOLDER_LIMIT.fields, protocol),
+        ops.TimedOutAtHolderLimit: _MapEncoder(
             reply_schemas.TIMEOUT_AT_HOLDER_LIMIT.fields, protocol
         ),
-        ops.Queued: _map_encoder(reply_schemas.QUEUED.fields, protocol),
-        ops.Lost: _map_encoder(reply_schemas.LOST.fields, protocol),
+        ops.Queued: _MapEncoder(reply_schemas.QUEUED.fields, protocol),
+        ops.Lost: _MapEncoder(reply_schemas.LOST.fields, protocol),
         ops.Released: _released_encoder(protocol),
-        ops.Renewed: _map_encoder(reply_schemas.RENEWED.fields, protocol),
+        ops.Renewed: _MapEncoder(reply_schemas.RENEWED.fields, protocol),
         ops.KeepAliveResult: _keepalive,
         ops.Broken: _broken,
         ops.NotHeld: _not_held,
@@ -676,55 +676,6 @@ def _executed_encoder(protocol: int) -> Encoder:
         return b"*%d\r\n%b" % (len(parts), b"".join(parts))
 
     return executed
-
-
-# --- results of a pipeline -----------------------------------------------------------------------
-
-
-def encode_results(
-    results: Sequence[Any], encoders: Encoders, pipeline_encoders: PipelineEncoders
-) -> bytes:
-    """Encode the replies to a pipeline. See `pipeline_encoders` for a faster way if all have one type."""
-    kind = type(results[0])
-    encode_uniform = pipeline_encoders.get(kind)
-    if encode_uniform is not None and list(map(type, results)).count(kind) == len(results):
-        return encode_uniform(results)
-    return b"".join([encoders[type(result)](result) for result in results])
-
-
-def _grants_encoder(protocol: int) -> PipelineEncoder:
-    """Return the encoder of several `Granted` results. One combined template takes 20% less time."""
-    template, varying = _map_template(reply_schemas.GRANTED.fields, protocol)
-    assert all(_field_encoder(field, protocol) is None for field in varying), "integers only"
-    read: Callable[[Any], Any] = attrgetter(*[field.attribute for field in varying])
-
-    def grants(outcomes: Sequence[ops.Granted]) -> bytes:
-        return template * len(outcomes) % tuple(chain.from_iterable(map(read, outcomes)))
-
-    return grants
-
-
-def _releases_encoder(protocol: int) -> PipelineEncoder:
-    """Return the encoder of several `Released` results, which are almost always identical."""
-    encode_one = _released_encoder(protocol)
-
-    def releases(outcomes: Sequence[ops.Released]) -> bytes:
-        first = outcomes[0]
-        if outcomes.count(first) == len(outcomes):
-            return encode_one(first) * len(outcomes)
-        return b"".join(map(encode_one, outcomes))
-
-    return releases
-
-
-PIPELINE_ENCODERS: Final[dict[int, PipelineEncoders]] = {
-    protocol: {
-        ops.Granted: _grants_encoder(protocol),
-        ops.Released: _releases_encoder(protocol),
-    }
-    for protocol in (2, 3)
-}
-"""The pipeline encoders for `encode_results`, by protocol, for the most frequent result types."""
 
 
 # --- results of queries --------------------------------------------------------------------------
@@ -784,8 +735,8 @@ def _query_encoders(protocol: int) -> Encoders:
         ops.LockPage: lock_page,
         int: _integer,
         bool: _boolean_2,  # sent as an integer in RESP3 too
-        ops.Stats: _map_encoder(reply_schemas.STATS.fields, protocol),
-        ops.BackoffResult: _map_encoder(reply_schemas.BACKOFF_ADVICE.fields, protocol),
+        ops.Stats: _MapEncoder(reply_schemas.STATS.fields, protocol),
+        ops.BackoffResult: _MapEncoder(reply_schemas.BACKOFF_ADVICE.fields, protocol),
         **_redis_encoders(protocol),
         **_NOT_APPLIED_ENCODERS,
     }

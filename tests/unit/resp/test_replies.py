@@ -15,11 +15,9 @@ from resplock.resp import replies, reply_schemas
 from resplock.resp.replies import (
     ENCODERS,
     ERROR_BYTES_MAX,
-    PIPELINE_ENCODERS,
     encode,
     encode_error,
     encode_result,
-    encode_results,
 )
 from resplock.resp.reply_schemas import Field, Reply, RespType
 from resplock.resp.values import ErrorValue, Push, RespSet, SimpleString, VerbatimString
@@ -364,27 +362,6 @@ def test_string_result_encodes_to_its_reply(reply: ops.Answer, value: Any, proto
 def test_wrong_type_error_has_redis_text(protocol: int) -> None:
     for encoded in (encode_result(ops.WrongType(), protocol),):
         assert str(parsed(encoded)) == WRONG_TYPE
-
-
-GRANTS = st.builds(ops.Granted, st.integers(0, 2**53), st.integers(0, 99), st.integers(0, 2))
-RELEASES = st.builds(ops.Released, st.integers(0, 1), st.sampled_from([None, b"x", b"%d"]))
-
-
-@given(
-    st.one_of(
-        st.lists(GRANTS, min_size=1),
-        st.lists(RELEASES, min_size=1),
-        st.lists(st.one_of(GRANTS, RELEASES, st.just(ops.NotHeld(K))), min_size=1),
-    )
-)
-@pytest.mark.parametrize("protocol", [2, 3])
-def test_pipeline_encoding_equals_encoding_each_result(
-    protocol: int, outcomes: list[ops.Answer]
-) -> None:
-    encoders, alike = ENCODERS[protocol], PIPELINE_ENCODERS[protocol]
-    one_by_one = b"".join(encode_result(outcome, protocol) for outcome in outcomes)
-    assert encode_results(outcomes, encoders, alike) == one_by_one
-    assert encode_results(outcomes, encoders, {}) == one_by_one
 
 
 def test_grant_encodes_to_expected_bytes() -> None:

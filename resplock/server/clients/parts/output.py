@@ -20,11 +20,9 @@ from resplock.operations import Result
 from resplock.resp.replies import (
     ENCODERS,
     ERROR_RESULT_TYPES,
-    PIPELINE_ENCODERS,
     Encoders,
     encode,
     encode_error,
-    encode_results,
 )
 from resplock.resp.values import ErrorValue
 from resplock.server.reporting.error_counts import ErrorCounts
@@ -75,7 +73,6 @@ class Output:
         """Whether the buffered replies wait for the next delivery."""
         self._encoders_by_protocol = errors.encoders
         self._encoders = errors.encoders[2]
-        self._pipeline_encoders = PIPELINE_ENCODERS[2]
         self._muted = False
         self._skip = Skip.NO
 
@@ -103,7 +100,7 @@ class Output:
             result = results[0]
             data = encoders[type(result)](result)
         else:
-            data = encode_results(results, encoders, self._pipeline_encoders)
+            data = b"".join([encoders[type(each)](each) for each in results])
         if self._is_held:
             self._buffered.append(data)
             self.flush()
@@ -185,4 +182,3 @@ class Output:
     def _select_encoders(self) -> None:
         muted = self._muted or self._skip is Skip.THIS
         self._encoders = _MUTED if muted else self._encoders_by_protocol[self.protocol]
-        self._pipeline_encoders = {} if muted else PIPELINE_ENCODERS[self.protocol]
