@@ -5,6 +5,7 @@ character; see `to_text`. The structs are a wire format and, except for `Query` 
 append fields, with defaults.
 """
 
+from functools import lru_cache
 from typing import Final, Literal
 
 import msgspec
@@ -22,6 +23,8 @@ SEPARATOR: Final = "\u0101"
 AT_HOST: Final = "\u0102"
 """Joins the user and the host of an unnamed client, so that `show_client` can hide the host."""
 _NUL: Final = "\u0100"
+_CLIENTS_CACHED: Final = 1024
+"""Most records name one of a few connections, and converting a sender costs as much as the rest of a row."""
 _MODES: Final = ("exclusive", "shared", "semaphore", "hash", "set", "zset")
 
 
@@ -228,6 +231,7 @@ def _owner(owner: bytes, is_opaque: bool) -> tuple[str, int]:
     return to_text(owner), 0
 
 
+@lru_cache(maxsize=_CLIENTS_CACHED)
 def _client(packed: bytes) -> tuple[str | None, str | None, str | None]:
     """Return a sender's user, client name and address."""
     sender = unpack_sender(packed)

@@ -17,6 +17,7 @@ import shutil
 import sqlite3
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
+from operator import attrgetter
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
@@ -61,6 +62,10 @@ _FILE_BYTES_MIN: Final = 256 * 1024
 _ROW_BYTES: Final = 256
 """The typical size of a row, with its index entries."""
 _PRUNE_ROWS: Final = 2_000
+_EACH_ROW: Final = "(SELECT value FROM json_each(?) LIMIT -1 OFFSET 0)"
+"""The rows in a JSON array. The OFFSET keeps SQLite from flattening this subquery, which would convert a row
+to text again for each of its columns.
+"""
 
 
 class Table(NamedTuple):
@@ -256,27 +261,25 @@ class Store:
         """Add rows to a table, and update its zones or stale rollups. Call this in a transaction."""
         if not rows:
             return
-        text = msgspec.json.encode(rows).decode()
         # `WHERE true` below keeps SQLite from parsing `ON CONFLICT` as the `ON` of a join.
         values = [f"json_extract(value, '$[{at}]')" for at in range(len(table.columns))]
         self.connection.execute(
-            f"""INSERT INTO {table.name} SELECT {", ".join(values)} FROM json_each(?) WHERE true
+            f"""INSERT INTO {table.name} SELECT {", ".join(values)} FROM {_EACH_ROW} WHERE true
             ON CONFLICT ({table.primary_key}) DO {table.on_conflict}""",
-            (text,),
+            (msgspec.json.encode(rows).decode(),),
         )
         if table.started:
-            started, ended = (
-                values[table.columns.index(f'"{name}"')] for name in (table.started, "ended_at")
-            )
+            spans = list(map(attrgetter("position", table.started, "ended_at"), rows))
+            position, started, ended = values[:3]
             self.connection.execute(
                 f"""INSERT INTO zones
-                SELECT ?, {started} / {ZONE_MS} * {ZONE_MS}, min({values[0]}), max({values[0]}), max({ended})
-                FROM json_each(?) GROUP BY 2
+                SELECT ?, {started} / {ZONE_MS} * {ZONE_MS}, min({position}), max({position}), max({ended})
+                FROM {_EACH_ROW} GROUP BY 2
                 ON CONFLICT (name, started_at) DO UPDATE SET
                     lowest = min(lowest, excluded.lowest),
                     highest = max(highest, excluded.highest),
                     ended_at = max(ended_at, excluded.ended_at)""",
-                (table.name, text),
+                (table.name, msgspec.json.encode(spans).decode()),
             )
         elif table is MINUTES:
             self.connection.executemany(
