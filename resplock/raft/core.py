@@ -281,27 +281,27 @@ class RaftCore(Replica):
                 assert_never(message)
 
     def _handle(self, message: Message) -> None:
-        match message:
-            case AppendReply():
-                replication.on_append_reply(self, message)
-            case AppendRequest():
-                follower.on_append(self, message)
-            case HeartbeatReply():
-                replication.on_heartbeat_reply(self, message)
-            case Heartbeat():
-                follower.on_heartbeat(self, message)
-            case VoteRequest():
-                elections.on_vote_request(self, message)
-            case VoteReply():
-                elections.on_vote_reply(self, message)
-            case PreVoteReply():
-                elections.on_pre_vote_reply(self, message)
-            case PreVoteRequest():
-                elections.on_pre_vote_request(self, message)
-            case TimeoutNow():
-                leadership_transfer.on_timeout_now(self, message)
-            case _:
-                assert_never(message)
+        # Not `match`: each of its cases that fails costs the compiled build 650 instructions.
+        if type(message) is AppendReply:
+            replication.on_append_reply(self, message)
+        elif type(message) is AppendRequest:
+            follower.on_append(self, message)
+        elif type(message) is HeartbeatReply:
+            replication.on_heartbeat_reply(self, message)
+        elif type(message) is Heartbeat:
+            follower.on_heartbeat(self, message)
+        elif type(message) is VoteRequest:
+            elections.on_vote_request(self, message)
+        elif type(message) is VoteReply:
+            elections.on_vote_reply(self, message)
+        elif type(message) is PreVoteReply:
+            elections.on_pre_vote_reply(self, message)
+        elif type(message) is PreVoteRequest:
+            elections.on_pre_vote_request(self, message)
+        elif type(message) is TimeoutNow:
+            leadership_transfer.on_timeout_now(self, message)
+        else:
+            assert_never(message)
 
     # --- proposals and reads ---------------------------------------------------------------------
 

@@ -7,7 +7,7 @@ The tags and the field order define the wire format. Add new fields only at the 
 preserves the old behavior.
 """
 
-from typing import Annotated
+from typing import Annotated, Final, final
 
 import msgspec
 from msgspec import Meta
@@ -22,7 +22,7 @@ MESSAGE_BYTES_MAX = 2 * max(limits.APPEND_BYTES_MAX, limits.BATCH_BYTES_MAX)
 PAYLOAD_BYTES_MAX = MESSAGE_BYTES_MAX - 4096
 """Maximum payload size of an entry, which leaves room for the rest of its message."""
 NODE_ID_CHARACTERS_MAX = 255
-TERM_JUMP_MAX = 1 << 32
+TERM_JUMP_MAX: Final = 1 << 32
 """Messages whose term is further ahead than this are ignored. Terms grow by about one per election timeout at
 most, so only a corrupt term is that far ahead, and it must not exhaust the cluster's 63-bit term space.
 """
@@ -44,6 +44,7 @@ class _Message(msgspec.Struct, frozen=True, gc=False, array_like=True):
     to_id: Name
 
 
+@final
 class PreVoteRequest(_Message, frozen=True, gc=False, array_like=True, tag=1):
     """Asks for a vote in the term after `term`, without changing any server's term (thesis 9.6)."""
 
@@ -55,6 +56,7 @@ class PreVoteRequest(_Message, frozen=True, gc=False, array_like=True, tag=1):
     """The sender's UUID, which lets the receiver detect that the sender was removed from the cluster."""
 
 
+@final
 class PreVoteReply(_Message, frozen=True, gc=False, array_like=True, tag=2):
     """The reply to a pre-vote request sent in `request_term`. `term` is the voter's own term."""
 
@@ -68,6 +70,7 @@ class PreVoteReply(_Message, frozen=True, gc=False, array_like=True, tag=2):
     """The removed server's UUID, if known. Its ID may have been reused by now."""
 
 
+@final
 class VoteRequest(_Message, frozen=True, gc=False, array_like=True, tag=3):
     """Asks for a vote in `term` (RequestVote, Raft paper, figure 2)."""
 
@@ -83,10 +86,12 @@ class VoteRequest(_Message, frozen=True, gc=False, array_like=True, tag=3):
     """
 
 
+@final
 class VoteReply(_Message, frozen=True, gc=False, array_like=True, tag=4):
     granted: bool
 
 
+@final
 class AppendRequest(_Message, frozen=True, gc=False, array_like=True, tag=5):
     """Carries the entries that follow `prev_index` (AppendEntries, Raft paper, figure 2)."""
 
@@ -98,6 +103,7 @@ class AppendRequest(_Message, frozen=True, gc=False, array_like=True, tag=5):
     entries: tuple[Entry, ...]
 
 
+@final
 class AppendReply(_Message, frozen=True, gc=False, array_like=True, tag=6):
     """The reply to an `AppendRequest`: the follower's durable match index, or a conflict hint.
 
@@ -114,6 +120,7 @@ class AppendReply(_Message, frozen=True, gc=False, array_like=True, tag=6):
     conflict_term: Natural = 0
 
 
+@final
 class Heartbeat(_Message, frozen=True, gc=False, array_like=True, tag=7):
     """Asserts leadership, and announces the last committed entry.
 
@@ -130,6 +137,7 @@ class Heartbeat(_Message, frozen=True, gc=False, array_like=True, tag=7):
     """Unix time minus `clock_ms`; 0 if the leader has not confirmed it yet. Raft only carries it."""
 
 
+@final
 class HeartbeatReply(_Message, frozen=True, gc=False, array_like=True, tag=8):
     """The reply to a heartbeat. Repeats `match_index` (0 if unknown) in case an `AppendReply` was lost."""
 
@@ -139,6 +147,7 @@ class HeartbeatReply(_Message, frozen=True, gc=False, array_like=True, tag=8):
     """The minimum time from now for which the sender will ignore candidates; see `lease`."""
 
 
+@final
 class TimeoutNow(_Message, frozen=True, gc=False, array_like=True, tag=9):
     """Tells the target of a leadership transfer to start an election immediately (thesis 3.10)."""
 
