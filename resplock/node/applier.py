@@ -5,7 +5,7 @@ possibly over several turns. An internal error stops the applier until `Recovery
 """
 
 from collections.abc import Callable, Generator, Sequence
-from typing import Final, NamedTuple, final
+from typing import NamedTuple, final
 
 from resplock.errors import CommandError
 from resplock.node.batches import Batch
@@ -45,7 +45,6 @@ class _LongEntry(NamedTuple):
     pieces: Generator[None, None, Sequence[Result]]
 
 
-_BATCH: Final = EntryKind.BATCH  # cached: the enum lookup is slow on the hot path
 type _Applied = tuple[Batch | None, Sequence[Operation], Sequence[Result]]
 """An applied entry: its batch if this node proposed it, its operations, and their outcomes. A plain tuple,
 because one is created per entry and a named tuple is slower.
@@ -121,7 +120,7 @@ class Applier:
         # Nonzero after an apply error: it records an entry as never applied, which may now be untrue.
         if health.unapplied_from:
             health.on_applied(entry)
-        if entry.kind is not _BATCH:
+        if entry.kind is not EntryKind.BATCH:
             self._after_internal_entry(entry)
         elif self._pipeline:
             self._route_outcomes(applied)
@@ -156,7 +155,7 @@ class Applier:
             if self._long_entry is None:
                 skipped = self.core.skips.offsets_in(entry, self.core.commit_index)
                 record_skips(self.table, entry, skipped)
-        if entry.kind is not _BATCH and self._long_entry is None:
+        if entry.kind is not EntryKind.BATCH and self._long_entry is None:
             self._long_entry = _LongEntry(entry.first, None, (), (), self._apply_internal(entry))
         if self._long_entry is not None:
             return self._apply_pieces(self._long_entry, is_late)

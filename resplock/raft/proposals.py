@@ -3,8 +3,6 @@
 Pure. A rejected proposal is never appended to the log.
 """
 
-from typing import Final
-
 from resplock import limits
 from resplock.raft import replication
 from resplock.raft.configurations import ChangeRejection, member_ids, new_voter, validate_change
@@ -13,8 +11,6 @@ from resplock.raft.messages import PAYLOAD_BYTES_MAX
 from resplock.raft.replica import Replica
 from resplock.raft.roles import Role
 from resplock.types import Index, TimestampMs
-
-_BATCH: Final = EntryKind.BATCH  # cached: enum lookups are slow on the hot path
 
 
 def is_busy(replica: Replica) -> bool:
@@ -35,7 +31,7 @@ def propose_batch(
     if replica.role is not Role.LEADER or replica.transferee is not None or is_busy(replica):
         return None
     first = replica.log.last_index + 1
-    entry = Entry(replica.term, first, first + commands - 1, _BATCH, stamp_ms, payload)
+    entry = Entry(replica.term, first, first + commands - 1, EntryKind.BATCH, stamp_ms, payload)
     replication.append(replica, entry)
     return entry
 

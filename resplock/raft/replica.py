@@ -10,7 +10,6 @@ take a `Replica`. All role and configuration changes go through this module. Inv
 
 import random
 from collections import deque
-from typing import Final
 
 from resplock.limits import ELECTION_BACKOFFS_MAX
 from resplock.raft.config import RaftConfig
@@ -46,7 +45,6 @@ from resplock.types import Index, NodeId, Term, TimestampMs
 
 NO_VOTE = ""
 """The value of `vote` while this server has not voted in its term."""
-_BATCH: Final = EntryKind.BATCH  # cached: enum lookups are slow on the hot path
 
 
 class Replica:
@@ -425,7 +423,7 @@ class Replica:
     def append(self, entry: Entry) -> None:
         """Append an entry to the log. A configuration takes effect immediately (thesis 4.1)."""
         self.log.append(entry)
-        if entry.kind is _BATCH:
+        if entry.kind is EntryKind.BATCH:
             return
         if entry.kind is EntryKind.CONFIG:
             self.membership.append(Index(entry.first), configuration_of(entry))
