@@ -480,7 +480,7 @@ def test_split_batch_counts_rejections_once(trio: Trio, monkeypatch: pytest.Monk
 def test_large_batch_is_dry_run_only_after_recent_rejections(trio: Trio) -> None:
     leader = trio["n1"]
     assert isinstance(results_of(trio, leader, acquire("k", ttl_ms=0))[0], Granted)
-    trio.pass_time(2 * limits.CONTENDED_MS)
+    assert leader.node.clock_ms < limits.CONTENDED_MS, "the start of a cluster is not a rejection"
     many = [acquire("k", "you") for _ in range(limits.DRY_RUN_ALWAYS_BATCH_MAX + 1)]
     before = len(logged(leader))
     for entries in (len(many), 0):  # the first batch is rejected only when it is applied
