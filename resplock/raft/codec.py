@@ -11,9 +11,10 @@ from typing import Final
 import msgspec
 
 from resplock import limits
+from resplock.raft import messages
 from resplock.raft.configurations import is_well_formed
 from resplock.raft.entries import EntryKind, configuration_of, skipped_range_of
-from resplock.raft.messages import MESSAGE_BYTES_MAX, AppendRequest, Message, PeerError
+from resplock.raft.messages import AppendRequest, Message, PeerError
 
 _encode: Final = msgspec.msgpack.Encoder().encode
 _decode: Final[Callable[[bytes | bytearray], Message]] = msgspec.msgpack.Decoder(Message).decode
@@ -26,9 +27,9 @@ def encode(message: Message) -> bytes:
 
 def decode(data: bytes | bytearray) -> Message:
     """Decode a message from a peer. Raises PeerError."""
-    if len(data) > MESSAGE_BYTES_MAX:
+    if len(data) > messages.MESSAGE_BYTES_MAX:
         raise PeerError(
-            f"message too large: {len(data)} bytes, at most {MESSAGE_BYTES_MAX} are allowed"
+            f"message too large: {len(data)} bytes, at most {messages.MESSAGE_BYTES_MAX} are allowed"
         )
     try:
         message = _decode(data)
