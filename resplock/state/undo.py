@@ -40,6 +40,10 @@ class UndoLoggedLocks(SlotMap[Lock]):
         self.before: list[tuple[LockName, Lock | None]] = []
 
     @override
+    def get(self, name: LockName) -> Lock | None:
+        return self.inner.get(name)  # which remembers the name's slot for `writable`
+
+    @override
     def writable(self, name: LockName) -> dict[LockName, Lock]:
         slot = self.inner.writable(name)
         self.before.append((name, slot.get(name)))
