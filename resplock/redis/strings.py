@@ -13,7 +13,7 @@ from typing import Final, final
 from resplock import operations as ops
 from resplock.compiled import mypyc_attr
 from resplock.errors import CommandError, LimitExceeded
-from resplock.integers import fits_int64, parse_small_integer
+from resplock.integers import parse_integer
 from resplock.limits import DATABASES, EXPIRY_MS_MAX, INTEGER_MAX, KEY_BYTES_MAX
 from resplock.operations import Del, SetString
 from resplock.redis.rdb_values import decode_value
@@ -48,13 +48,8 @@ class Grammar:
 
 def parse_int64(raw: bytes) -> int:
     """Parse a 64-bit integer like Redis's string2ll: no plus sign, whitespace or leading zeros."""
-    if (small := parse_small_integer(raw)) is not None:
-        return small
-    digits = raw.removeprefix(b"-")
-    if len(raw) <= _INTEGER_BYTES_MAX and digits.isdigit() and digits[0] != _ZERO:
-        number = int(raw)
-        if fits_int64(number):
-            return number
+    if (number := parse_integer(raw)) is not None:
+        return number
     raise CommandError("value is not an integer or out of range")
 
 
@@ -69,10 +64,6 @@ def parse_int64_at_least(raw: bytes, minimum: int, error: str = "") -> int:
     # "must between" is Redis's wording.
     range_error = f"value is out of range, value must between {minimum} and {INTEGER_MAX}"
     raise CommandError(error or range_error)
-
-
-_INTEGER_BYTES_MAX: Final = 20
-_ZERO: Final = ord("0")
 
 
 def parse_decimal(raw: bytes) -> Decimal:

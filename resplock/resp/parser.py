@@ -34,6 +34,7 @@ import re
 from typing import TYPE_CHECKING, Final, final
 
 from resplock.errors import ProtocolError
+from resplock.integers import parse_integer
 from resplock.limits import (
     ARGUMENT_BYTES_MAX,
     ARGUMENT_BYTES_SKIPPED_MAX,
@@ -58,9 +59,7 @@ BULK: Final = 0x24  # $
 TLS_HANDSHAKE: Final = 0x16
 _CR: Final = 0x0D
 _LF: Final = 0x0A
-_MINUS: Final = 0x2D
 _DIGIT_0: Final = 0x30
-_INTEGER_DIGITS_MAX: Final = 19
 
 INLINE_BYTES_UNAUTHENTICATED_MAX = (
     ARGUMENTS_UNAUTHENTICATED_MAX * ARGUMENT_BYTES_UNAUTHENTICATED_MAX
@@ -548,27 +547,6 @@ def decode_escape(match: re.Match[bytes]) -> bytes:
     if match[1] is not None:
         return bytes.fromhex(match[1].decode())
     return ESCAPES.get(match[2], match[2])
-
-
-def parse_integer(text: bytes) -> int | None:
-    """Parse a signed 64-bit integer like Redis's string2ll. Return None if it is invalid.
-
-    A plus sign, a leading zero and negative zero are invalid.
-    """
-    size: i64 = len(text)
-    start: i64 = 1 if size > 1 and text[0] == _MINUS else 0
-    if size == 0 or (size > 1 and text[start] == _DIGIT_0):
-        return None
-    if size - start >= _INTEGER_DIGITS_MAX:  # the loop below could overflow
-        is_valid = size - start == _INTEGER_DIGITS_MAX and text[start:].isdigit()
-        return int(text) if is_valid and -(2**63) <= int(text) < 2**63 else None
-    value: i64 = 0
-    for at in range(start, size):
-        digit: i64 = text[at] - _DIGIT_0
-        if not 0 <= digit <= 9:
-            return None
-        value = 10 * value + digit
-    return -value if start else value
 
 
 def printable(byte: int) -> str:

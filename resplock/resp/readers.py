@@ -12,9 +12,9 @@ from typing import TYPE_CHECKING, Any, Final, final, override
 
 from resplock.compiled import mypyc_attr
 from resplock.errors import CommandError
+from resplock.integers import parse_integer
 from resplock.resp.arguments import Argument, Conflict, Integer, OneOf, Text
 from resplock.resp.local_call import LocalCall
-from resplock.resp.parser import parse_integer
 from resplock.resp.validation import BindErrors
 from resplock.types import DB_PREFIXES
 

@@ -21,6 +21,7 @@ import msgspec
 
 from resplock import operations as ops
 from resplock.errors import CommandError
+from resplock.integers import fits_int64
 from resplock.resp import reply_schemas
 from resplock.resp.error_texts import reword
 from resplock.resp.quoting import quote, truncate
@@ -108,7 +109,7 @@ def _integer(value: int) -> bytes:
     if 0 <= value < PRECOMPUTED_INTEGERS:
         return _INTEGERS[value]
     # Not an assertion, which would stop each node that a client sends the same command to.
-    if value.bit_length() > 63 and value != -(2**63):
+    if not fits_int64(value):
         raise OverflowError(f"{value} does not fit into a RESP integer, which has 64 bits")
     return b":%d\r\n" % value
 

@@ -5,15 +5,20 @@ from itertools import product
 
 import pytest
 
-from resplock.integers import fits_int64, parse_small_integer
+from resplock.integers import fits_int64, parse_integer
 
 
-def test_small_integers_are_parsed_only_in_canonical_form() -> None:
+def test_only_canonical_64_bit_integers_are_parsed() -> None:
     words = [bytes(each) for size in range(5) for each in product(b"-+/019: ", repeat=size)]
-    for raw in (*words, b"999999999", b"-99999999"):
-        is_canonical = re.fullmatch(rb"0|-?[1-9][0-9]*", raw)
-        assert parse_small_integer(raw) == (int(raw) if is_canonical else None), raw
-    assert parse_small_integer(b"1000000000") is None
+    edges = [
+        sign * edge + step
+        for edge in (10**18, 2**62, 2**63, 10**19, 2**64)
+        for sign in (1, -1)
+        for step in (-1, 0, 1)
+    ]
+    for raw in (*words, *[b"%d" % each for each in edges], b"1_" + b"0" * 17, b" " + b"1" * 18):
+        is_valid = re.fullmatch(rb"0|-?[1-9][0-9]*", raw) and -(2**63) <= int(raw) < 2**63
+        assert parse_integer(raw) == (int(raw) if is_valid else None), raw
 
 
 @pytest.mark.parametrize("limit", [-(2**64), -(2**63), 0, 2**63])

@@ -19,12 +19,12 @@ from resplock.acl.rules import (
     quotas_by_name,
 )
 from resplock.errors import CommandError
+from resplock.integers import parse_integer
 from resplock.operations import AclDelUser, AclSetUser, Numbers, Operation, Result, Selector, User
 from resplock.resp import introspection
 from resplock.resp.access import COMMAND_CATALOG, SCRIPT_CALLABLE_COMMANDS
 from resplock.resp.commands import find
 from resplock.resp.local_call import LocalCall
-from resplock.resp.parser import parse_integer
 from resplock.resp.quoting import verbatim
 from resplock.resp.values import RespSet
 from resplock.server.clients.access_control.access import DEFAULT_USER, Access

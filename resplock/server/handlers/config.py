@@ -10,9 +10,9 @@ import msgspec
 from resplock import limits
 from resplock.config import LogLevel
 from resplock.errors import CommandError
+from resplock.integers import parse_integer
 from resplock.keys import glob
 from resplock.resp.local_call import LocalCall
-from resplock.resp.parser import parse_integer
 from resplock.resp.quoting import verbatim
 from resplock.server.clients.connection import Connection
 from resplock.server.handlers import tls_settings

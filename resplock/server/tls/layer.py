@@ -14,7 +14,7 @@ See RFC 8446 (TLS 1.3) and RFC 5246 (TLS 1.2).
 import asyncio
 import select
 import ssl
-from typing import Any, Protocol, cast, override
+from typing import Any, Final, Protocol, cast, override
 
 from resplock.cluster.addresses import join_host
 
@@ -23,7 +23,7 @@ _HANDSHAKE_RECORD = 22
 """The content type of a handshake record, which is the first byte of every TLS connection."""
 _PREFACE = b"K"
 """Precedes the handshake to select a port's second context. No peer frame starts with this byte."""
-_RECORD_BYTES_MAX = 16 * 1024
+_RECORD_BYTES_MAX: Final = 16 * 1024
 """The maximum plaintext size of a TLS record, and so of one read or write call."""
 _PEER_CLOSED = getattr(select, "POLLRDHUP", select.POLLHUP)
 """The poll event for a socket whose peer has sent EOF. Only Linux has POLLRDHUP."""

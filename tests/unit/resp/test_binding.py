@@ -11,6 +11,7 @@ from hypothesis import strategies as st
 from resplock import limits
 from resplock import operations as ops
 from resplock.errors import CommandError
+from resplock.integers import parse_integer
 from resplock.redis.payloads import FUNCTIONS, STRING, encode_payload
 from resplock.resp.arguments import (
     Argument,
@@ -27,7 +28,6 @@ from resplock.resp.binder import BoundCommand
 from resplock.resp.commands import COMMANDS, Command, Group, find
 from resplock.resp.local_call import LocalCall
 from resplock.resp.page_parser import ArgumentTypes
-from resplock.resp.parser import parse_integer
 from resplock.resp.replies import encode_error
 from resplock.types import LockName, lock_name
 from tests.unit.resp.real_redis import RealRedis
