@@ -14,7 +14,7 @@ from resplock.operations import Result
 class Source(Protocol):
     """A connection, as its submissions use it."""
 
-    def deliver(self, submission: Submission, results: Sequence[Result]) -> None:
+    def deliver(self, submission: Submission, results: list[Result]) -> None:
         """Accept a submission's results."""
 
     def abort(self) -> None:
@@ -45,7 +45,8 @@ class Submission:
         """Their operations, queries or arguments, if the log needs them to explain a rejection."""
 
     def deliver(self, results: Sequence[Result]) -> None:
-        self.source.deliver(self, results)
+        # The compiled build indexes and iterates a list directly, unlike any other sequence.
+        self.source.deliver(self, results if isinstance(results, list) else [*results])
 
     def abort(self) -> None:
         self.source.abort()

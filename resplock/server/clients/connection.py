@@ -81,7 +81,7 @@ class CommandScheduler(ABC):
         """Start commands until one has to wait or the connection closes. Return how many have started."""
 
 
-def _has_large_pop(results: Sequence[Result]) -> bool:
+def _has_large_pop(results: list[Result]) -> bool:
     return any(popped_bytes(result) > _LARGE_REPLY_BYTES for result in results)
 
 
@@ -299,7 +299,7 @@ class Connection(asyncio.Protocol):
         """Mark commands as outstanding until `deliver` or `finish`. See `ReplyOrder.start`."""
         return Submission(self, self.sender, self.replies.start(route, count), count, commands)
 
-    def deliver(self, submission: Submission, results: Sequence[Result]) -> None:
+    def deliver(self, submission: Submission, results: list[Result]) -> None:
         """Send a submission's results, and resume the commands behind it."""
         is_blocking = self.replies.is_blocking(submission)
         if is_blocking:
@@ -321,7 +321,7 @@ class Connection(asyncio.Protocol):
         elif self.input.has_more or self.is_closing:
             self.resume()
 
-    def _deliver_pops(self, results: Sequence[Result], commands: Sequence[object]) -> None:
+    def _deliver_pops(self, results: list[Result], commands: Sequence[object]) -> None:
         """Send results with large pops. Unlike those of reads and scripts, these have no budget yet."""
         sizes = [popped_bytes(result) for result in results]
         if self.endpoint.can_write and self._registry.output_sender.try_reserve(sum(sizes)):

@@ -92,7 +92,7 @@ class Output:
 
     # --- replies ---------------------------------------------------------------------------------
 
-    def deliver(self, results: Sequence[Result], commands: Sequence[object] = ()) -> None:
+    def deliver(self, results: list[Result], commands: Sequence[object] = ()) -> None:
         """Encode and write results from the node. commands: their operations or queries, if known."""
         encoders, errors = self._encoders, self.errors
         limits_exceeded = errors.limits_exceeded
