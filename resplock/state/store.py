@@ -39,7 +39,7 @@ from resplock.state.components.collections import Collections
 from resplock.state.components.deadlines import EntryTime
 from resplock.state.components.hold_index import (
     memory_bytes,
-    without_shared_blocks,
+    without_shared,
 )
 from resplock.state.components.libraries import Libraries
 from resplock.state.components.lock_updates import (
@@ -105,14 +105,18 @@ def clamp_deadline(time_ms: int) -> int:
     return min(max(time_ms, 1), limits.INTEGER_MAX)
 
 
-def lock_bytes(name: LockName, lock: Lock) -> int:
-    """Return the estimated size of a key, without its elements and waiters; see `memory`."""
+def lock_bytes(name: LockName, lock: Lock, other: Lock | None = None) -> int:
+    """Return the estimated size of a key, without its elements and waiters; see `memory`.
+
+    other: another record of the key, if only the difference in size matters. Shared holds may then be omitted
+    from both sizes.
+    """
     extra = lock.extra
     if extra is not None and lock.mode >= Mode.HASH:
         return _PLAIN_OVERHEAD + len(name)  # the hold shares its owner with the oldest element
     size, holds = KEY_OVERHEAD + len(name), lock.holds
     if isinstance(holds, tuple):
-        for hold in holds:
+        for hold in holds if other is None else tuple(without_shared(holds, other.holds)):
             size += hold_bytes(hold)
     else:
         size += memory_bytes(holds)
@@ -349,11 +353,11 @@ class Store:
         if before is not None:
             was_held, before_ms = bool(before.holds), before.next_deadline_ms
         if (stored := slot.get(name)) is not None:
-            self.memory.used_bytes -= lock_bytes(name, stored)
+            self.memory.used_bytes -= lock_bytes(name, stored, after)
         # A lock without holds is kept for its waiters, cooldown holds or lock-delay.
         if is_held or after.extra != NO_EXTRA:
             slot[name] = after
-            self.memory.used_bytes += lock_bytes(name, after)
+            self.memory.used_bytes += lock_bytes(name, after, stored)
             # Only a large hash slot has a sorted index to update.
             if stored is None and len(slot) > SMALL_SLOT_MAX:
                 self.sorted_slots.on_added(name)
@@ -459,13 +463,13 @@ class Store:
             return
         if lock is not None:
             # Holds that both records share need no reindexing, which saves time on a lock with many holds.
-            for hold in without_shared_blocks(lock.holds, (before or FREE_LOCK).holds):
+            for hold in without_shared(lock.holds, (before or FREE_LOCK).holds):
                 if lock.mode < Mode.HASH:
                     self.owners.remove(hold.owner, name)
                 self._unindex_on_close(name, hold)
         self.put(name, lock, before or FREE_LOCK)
         if before is not None:
-            for hold in without_shared_blocks(before.holds, (lock or FREE_LOCK).holds):
+            for hold in without_shared(before.holds, (lock or FREE_LOCK).holds):
                 if before.mode < Mode.HASH:
                     self.owners.add(hold.owner, name)
                 self._index_on_close(name, hold)

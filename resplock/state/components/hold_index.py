@@ -388,10 +388,22 @@ def memory_bytes[Item: Indexable](holds: Sequence[Item]) -> int:
     return holds.memory_bytes if type(holds) is HoldIndex else _sum_bytes(holds)
 
 
-def without_shared_blocks[Item: Indexable](
+def without_shared[Item: Indexable](
     holds: Sequence[Item], others: Sequence[Item]
 ) -> Sequence[Item]:
-    """Return `holds` without the blocks that it shares with `others`, an earlier or later copy of it."""
+    """Return `holds` without most of what it shares with `others`, an earlier or later copy of it.
+
+    That is the common start and end of two tuples, or the common blocks of two indexes. Swapping the
+    arguments omits the same holds.
+    """
+    if isinstance(holds, tuple) and isinstance(others, tuple):
+        start, end, other_end = 0, len(holds), len(others)
+        while start < min(end, other_end) and holds[start] is others[start]:
+            start += 1
+        while start < min(end, other_end) and holds[end - 1] is others[other_end - 1]:
+            end -= 1
+            other_end -= 1
+        return holds[start:end]
     if type(holds) is not HoldIndex or type(others) is not HoldIndex:
         return holds
     shared = {block.keys[0]: block for block in others._blocks}
