@@ -97,7 +97,10 @@ class Timers[Name: (LockName, int)]:
         """Remove the timer for `deadline_ms`. `deadline_of` must already reflect the change."""
         bucket_number = deadline_ms >> _BUCKET_BITS
         if bucket_number < self._first_wheel_bucket:
-            return  # the timer is in the heap, where `due` drops it as stale
+            # The timer is in the heap. Unless it is at the top, as at an expiry, `due` drops it as stale.
+            if self._heap and self._heap[0] == (deadline_ms, name):
+                heappop(self._heap)
+            return
         bucket = self._bucket(bucket_number)
         try:
             del bucket[name]
