@@ -3,7 +3,7 @@
 Pure. See the package docstring for the encoding rules.
 """
 
-from typing import Annotated, TypeAlias
+from typing import Annotated, Final, TypeAlias
 
 import msgspec
 from msgspec import Meta
@@ -11,7 +11,7 @@ from msgspec import Meta
 from resplock import limits
 from resplock.types import Natural, NodeId
 
-KEEP_TTL = -1
+KEEP_TTL: Final = -1
 """The `ttl_ms` value that leaves the TTL unchanged."""
 
 ALL_DATABASES = -1
