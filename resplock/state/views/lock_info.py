@@ -41,11 +41,12 @@ def lock_info(
     from_version: int = 0,
 ) -> LockInfo:
     """Return the properties of a lock, in about `bytes_left` bytes of reply. from_version: see `GetLock`."""
-    hold = lock.holds[0] if lock.holds else _NO_HOLD
+    holds, held_mode = lock.holds, lock.mode
+    hold = holds[0] if holds else _NO_HOLD
     if is_plain_data(table, name, lock):
         return _data_info(table, name, lock, hold, now_ms)
     is_counted = not table.legacy.omits_holder_count
-    if lock.mode >= Mode.HASH:
+    if held_mode >= Mode.HASH:
         collection = table.collections.get(name)
         assert collection is not None, "key is missing its collection"
         return element_info(
@@ -59,20 +60,25 @@ def lock_info(
             from_version=from_version,
             is_counted=is_counted,
         )
-    mode, limit = _mode_and_limit(table, name, lock)
-    has_single_owner = bool(lock.holds) and lock.mode is Mode.EXCLUSIVE
+    # A lock without a holder reports what its first waiter requests.
+    front = None if holds else table.queues.front(name)
+    mode = held_mode if front is None else mode_of(front.options)
+    limit = 1
+    if mode is not Mode.EXCLUSIVE:
+        limit = lock.limit if front is None else front.options.limit
+    has_single_owner = bool(holds) and held_mode is Mode.EXCLUSIVE
     client = NO_CLIENT
-    if has_single_owner and hold.sender:
-        client = client_details(hold.sender, hides_addresses=hides_addresses)
+    if has_single_owner and (sender := hold.sender):
+        client = client_details(sender, hides_addresses=hides_addresses)
     holders: tuple[HoldInfo, ...] = ()
     holder_count = 0
-    if lock.mode is not Mode.EXCLUSIVE:  # an exclusive lock reports only `owner`
+    if held_mode is not Mode.EXCLUSIVE:  # an exclusive lock reports only `owner`
         skipped = 0
         if from_version:  # `bisect` cannot index a compiled `HoldIndex`
-            skipped = bisect_left(tuple(lock.holds), from_version, key=_version_of)
-        holds = islice(lock.holds, skipped, None)
-        holders = _holders(table, holds, now_ms, bytes_left // 2, hides_addresses=hides_addresses)
-        holder_count = len(lock.holds) - skipped if is_counted else 0
+            skipped = bisect_left(tuple(holds), from_version, key=_version_of)
+        shown = islice(holds, skipped, None)
+        holders = _holders(table, shown, now_ms, bytes_left // 2, hides_addresses=hides_addresses)
+        holder_count = len(holds) - skipped if is_counted else 0
     return LockInfo(
         name=name,
         owner=hold.listed_owner if has_single_owner else None,
@@ -119,14 +125,6 @@ def _data_info(table: Store, name: LockName, lock: Lock, hold: Hold, now_ms: int
 
 _NO_HOLD = Hold(b"", 0, 0, 0, 0, 0, 0)
 """Stands in for the hold of a lock that has only waiters, so that its token and times are reported as 0."""
-
-
-def _mode_and_limit(table: Store, name: LockName, lock: Lock) -> tuple[Mode, int]:
-    """Return a lock's mode and permit limit. If it has no holder, return what the first waiter requests."""
-    mode, limit = lock.mode, lock.limit
-    if not lock.holds and (front := table.queues.front(name)) is not None:
-        mode, limit = mode_of(front.options), front.options.limit
-    return mode, 1 if mode is Mode.EXCLUSIVE else limit
 
 
 def _to_unix_ms(clock_ms: int, offset_ms: int) -> UnixMs:

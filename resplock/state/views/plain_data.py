@@ -49,8 +49,7 @@ def is_plain_data(table: Store, name: LockName, lock: Lock) -> bool:
     # Only LOCK commands create these modes.
     if mode is Mode.SHARED or mode is Mode.SEMAPHORE:
         return False
-    # `in` is slower than `find`, because it first tries to convert the marker to an integer.
-    if key.startswith(_REDISSON_PREFIXES) or key.find(_READ_TIMEOUT_MARKER) >= 0:
+    if key.startswith(_REDISSON_PREFIXES) or _READ_TIMEOUT_MARKER in key:
         return True
     if mode >= Mode.HASH and not _has_holders(table.collections.get(name)):
         return True
@@ -90,8 +89,8 @@ def _is_lock_field(field: bytes, value: bytes | float) -> bool:
 def _is_rate_limiter_key(table: Store, name: LockName, key: bytes) -> bool:
     """Return whether the key stores the usage of a Redisson rate limiter."""
     for part in _RATE_LIMITER_SUFFIXES:
-        limiter, found, _ = key.partition(part)
-        if found:
+        if part in key:
+            limiter = key.partition(part)[0]
             if limiter[:1] == b"{" and limiter[-1:] == b"}":
                 limiter = limiter[1:-1]
             # The limiter's settings are in a hash, in the same database (`name[:1]`).
