@@ -121,8 +121,7 @@ def _undo_grant(
     store: Store, name: LockName, cached: CachedReply, version: int, index: int
 ) -> bool:
     """Remove a request from the hold with this fencing token. Return whether that lowered its count."""
-    releases.expire_overdue(store, name, index)
-    lock = store.locks.get(name)
+    lock = releases.expire_overdue(store, name, index)
     hold = lock.hold_of(cached.owner) if lock is not None else None
     if lock is None or hold is None or hold.version != version:
         return False

@@ -127,8 +127,7 @@ def detach_waiter(store: Store, waiter: QueueEntry, index: int) -> None:
 def revoke_undelivered(store: Store, operation: RevokeUndelivered, index: int) -> None:
     """Revoke a grant to a waiter whose client disconnected before it received the reply."""
     for name in operation.names:
-        releases.expire_overdue(store, name, index)
-        lock = store.locks.get(name)
+        lock = releases.expire_overdue(store, name, index)
         hold = lock.hold_of(operation.owner) if lock is not None else None
         if lock is not None and hold is not None and is_unconfirmed(hold, operation.version):
             revoke_grant(store, name, lock, hold, operation, index)

@@ -255,8 +255,7 @@ def find_target_hold(
 ) -> tuple[Lock, Hold] | NotHeld | NotOwner | Stale | WrongType:
     """Return the lock and hold that a release or renewal targets, or the error reply if there is none."""
     name = operation.name
-    expire_overdue(store, name, index)
-    lock = store.locks.get(name)
+    lock = expire_overdue(store, name, index)
     if lock is None or not lock.holds:
         return NotHeld(name)
     if lock.mode >= Mode.HASH:
@@ -274,8 +273,7 @@ def current_hold(
     store: Store, name: LockName, owner: bytes, version: int, index: int
 ) -> Hold | None:
     """Return the owner's hold with this fencing token, or None if it has ended."""
-    expire_overdue(store, name, index)
-    lock = store.locks.get(name)
+    lock = expire_overdue(store, name, index)
     hold = lock.hold_of(owner) if lock else None
     return hold if hold is not None and hold.version == version else None
 
@@ -362,8 +360,7 @@ def break_lock(store: Store, operation: Break, index: int) -> Broken | NotHeld |
     working.
     """
     name = operation.name
-    expire_overdue(store, name, index)
-    lock = store.locks.get(name)
+    lock = expire_overdue(store, name, index)
     if lock is not None and not lock.holds and lock.cooldown_ends_ms and not operation.version:
         store.put(name, lock, with_cooldowns(with_delay(lock, 0), ()))
         promote(store, (name,), index, store.clock_ms + 1)

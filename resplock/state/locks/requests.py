@@ -149,8 +149,7 @@ def release_idempotently(table: LockTable, operation: Release, index: int) -> op
     has_room = cancellation.has_room_for_reply(table, name, owner, request)
     if not has_room:
         # A full cluster must be able to free its locks, and VERSION makes a last release safe to repeat.
-        releases.expire_overdue(table, name, index)
-        lock = table.locks.get(name)
+        lock = releases.expire_overdue(table, name, index)
         hold = lock.hold_of(owner) if lock is not None else None
         if hold is not None and hold.reentry_count > 1:
             has_room = cancellation.has_reserve_for_reply(table, name, owner, request)
