@@ -286,7 +286,10 @@ class MemoryLimitScenario:
     def _check_reply_budget(self, entry: AppliedEntry) -> None:
         """I56: check that the cached replies count as data exactly as far as they exceed their budget."""
         shadow = self._shadow
-        sizes = list(map(reply_bytes, shadow.reply_cache.oldest_first()))
+        sizes = [
+            reply_bytes(each.owner, each.request, (each.name, *each.other_names), each.outcome)
+            for each in shadow.reply_cache.oldest_first()
+        ]
         uncounted_bytes = sum(min(size, _BUDGETED_REPLY_BYTES_MAX) for size in sizes)
         if self._limit_bytes:
             uncounted_bytes = min(uncounted_bytes, self._limit_bytes * _REPLY_BUDGET_PERCENT // 100)
