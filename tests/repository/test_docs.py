@@ -34,6 +34,7 @@ def files(*patterns: str) -> list[Path]:
 PAGES = files(
     *("*.md", "bench/RESULTS.md", "compiled/*.md", "docs/*.md", "examples/*.md"),
     *("sdk/*.md", "spec/*.md", "tests/**/*.md"),
+    *("resplock/**/README.md", "scripts/**/README.md"),
 )
 LINK = re.compile(r"(?<!!)\[(?:[^\]\\]|\\.)*\]\(([^)\s]+)\)")
 TARGETS = {

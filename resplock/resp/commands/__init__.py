@@ -2,7 +2,7 @@
 
 Pure. `find` and `Command.bind` turn a client's argv into an Operation, a Query or a LocalCall. Each
 `*_commands` module declares one family of commands, and `collection_arguments` has the definitions shared by
-the collection commands.
+the collection commands. README.md in this folder explains how to add a command or an option.
 """
 
 from collections.abc import Iterator

@@ -434,8 +434,8 @@ def test_encoding_matches_recorded_bytes() -> None:
     batch, snapshot = encode_batch(OPERATIONS), image(table())
     assert (batch, snapshot) == (BATCH_WRITTEN, SNAPSHOT_WRITTEN), (
         "The format has changed. A new field must be last, have a default, and have a feature level: see "
-        "'Add a field to a durable or wire format' in CONTRIBUTING.md. Once tests/release/formats passes, "
-        f"keep the bytes of each release as they are, and replace these two values:\n\n"
+        "'Add a field to a durable or wire format' in tests/release/formats/README.md. Once that folder's "
+        "tests pass, keep the bytes of each release as they are, and replace these two values:\n\n"
         f"BATCH_WRITTEN = {batch!r}\nSNAPSHOT_WRITTEN = {snapshot!r}\n"
     )
 
