@@ -3,7 +3,8 @@
 Pure. `encode` takes Python values, for node-local commands. `encode_result` takes the results of operations
 and queries. Hot paths index the encoder tables (such as `ENCODERS`) by type directly.
 
-Map encoders are built from the declarations in `reply_schemas.py`.
+Map encoders are generated from the declarations in `reply_schemas.py`: one template per protocol, filled by
+`%` with the values from an `attrgetter`. Joining the parts in compiled code takes 50% more instructions.
 
 Invariant: an error message never contains CR, LF or NUL, so client input cannot end the line early.
 
@@ -14,8 +15,7 @@ from collections.abc import Callable, Iterable
 from functools import cache
 from itertools import chain
 from operator import attrgetter
-from sys import intern
-from typing import Any, Final, final
+from typing import Any, Final
 
 import msgspec
 
@@ -230,7 +230,7 @@ def _hundredths(protocol: int) -> Encoder:
 
 
 def _field_encoder(field: Field, protocol: int) -> Encoder | None:
-    """Return the encoder of a field's value, or None for an integer, which `_MapValue` formats itself."""
+    """Return the encoder of a field's value, or None for an integer, which the template formats itself."""
     values = VALUE_ENCODERS[protocol]
     if field.name == "key":
         return _key
@@ -265,11 +265,11 @@ def _client(client: ops.ClientId) -> bytes:
 
 def _maps_encoder(fields: tuple[Field, ...], protocol: int) -> Encoder:
     """Return the encoder of an array of maps."""
-    encode_map: Encoder = _MapEncoder(fields, protocol)
+    encode_map = _map_encoder(fields, protocol)
     if optional := [field for field in fields if field.optional]:
         [one] = optional
         others = tuple([field for field in fields if field is not one])
-        encode_map = _omit_if_none_encoder(one, encode_map, _MapEncoder(others, protocol))
+        encode_map = _omit_if_none_encoder(one, encode_map, _map_encoder(others, protocol))
     return lambda items: b"*%d\r\n%b" % (len(items), b"".join(map(encode_map, items)))
 
 
@@ -279,49 +279,46 @@ def _omit_if_none_encoder(field: Field, with_field: Encoder, without_field: Enco
     return lambda item: without_field(item) if read(item) is None else with_field(item)
 
 
-@final
-class _MapValue:
-    """A value of a map that is read from the result."""
+def _map_template(fields: tuple[Field, ...], protocol: int) -> tuple[bytes, list[Field]]:
+    """Return the `%` template of a declared map, and the non-constant fields that fill it."""
+    value = VALUE_ENCODERS[protocol]
+    count = len(fields)
+    template = b"%%%d\r\n" % count if protocol == 3 else b"*%d\r\n" % (2 * count)
+    template = template.replace(b"%", b"%%")
+    varying: list[Field] = []
+    for field in fields:
+        template += _text(field.name).replace(b"%", b"%%")
+        if field.constant is not None:
+            template += value[type(field.constant)](field.constant).replace(b"%", b"%%")
+            continue
+        template += b":%d\r\n" if _field_encoder(field, protocol) is None else b"%b"
+        varying.append(field)
+    return template, varying
 
-    def __init__(self, field: Field, protocol: int) -> None:
-        self.path: Final = [intern(name) for name in field.attribute.split(".")]
-        self.encoder: Final = _field_encoder(field, protocol)
 
-    def encode(self, result: object) -> bytes:
-        value: Any = result
-        for name in self.path:
-            value = getattr(value, name)
-        if self.encoder is not None:
-            return self.encoder(value)
-        number: int = value
-        return b"%d" % number
+def _map_encoder(fields: tuple[Field, ...], protocol: int) -> Encoder:
+    """Return the encoder of a declared map."""
+    template, varying = _map_template(fields, protocol)
+    conversions = [
+        (position, convert)
+        for position, field in enumerate(varying)
+        if (convert := _field_encoder(field, protocol)) is not None
+    ]
+    read: Callable[[Any], Any] = attrgetter(*[field.attribute for field in varying])
+    # With one attribute, `attrgetter` returns a bare value, which `encode_map` could not convert.
+    if len(varying) == 1:
+        assert not conversions, varying
+        return lambda outcome: template % read(outcome)
+    if not conversions:
+        return lambda outcome: template % read(outcome)
 
+    def encode_map(outcome: Any) -> bytes:
+        values = list(read(outcome))
+        for position, convert in conversions:
+            values[position] = convert(values[position])
+        return template % tuple(values)
 
-@final
-class _MapEncoder:
-    """A declared map, of which everything but the varying values is encoded in advance."""
-
-    def __init__(self, fields: tuple[Field, ...], protocol: int) -> None:
-        self._values: Final[list[_MapValue]] = []
-        self._parts: Final = [
-            b"%%%d\r\n" % len(fields) if protocol == 3 else b"*%d\r\n" % (2 * len(fields))
-        ]
-        """The fixed parts, with a placeholder for a value between each two."""
-        for field in fields:
-            self._parts[-1] += _text(field.name)
-            if field.constant is not None:
-                self._parts[-1] += encode(field.constant, protocol)
-                continue
-            self._values.append(_MapValue(field, protocol))
-            before, after = (b":", b"\r\n") if self._values[-1].encoder is None else (b"", b"")
-            self._parts[-1] += before
-            self._parts.extend((b"", after))
-
-    def __call__(self, result: object) -> bytes:
-        parts = self._parts.copy()
-        for number, value in enumerate(self._values):
-            parts[2 * number + 1] = value.encode(result)
-        return b"".join(parts)
+    return encode_map
 
 
 def _optional_map_encoder(reply: Reply, protocol: int) -> Encoder:
@@ -346,7 +343,7 @@ def _optional_map_encoder(reply: Reply, protocol: int) -> Encoder:
         if encoder is None:
             omitted = {field for at, field in enumerate(optional) if not present & 1 << at}
             fields = tuple([field for field in reply.fields if field not in omitted])
-            encoder = encoders[present] = _MapEncoder(fields, protocol)
+            encoder = encoders[present] = _map_encoder(fields, protocol)
         return encoder(answer)
 
     return encode_optional_map
@@ -618,7 +615,7 @@ def _released_encoder(protocol: int) -> Encoder:
 
     The usual reply (no reentrant holds left, no waiter promoted) is precomputed.
     """
-    encode_map = _MapEncoder(reply_schemas.RELEASED.fields, protocol)
+    encode_map = _map_encoder(reply_schemas.RELEASED.fields, protocol)
     usual = encode_map(ops.Released())
 
     def released(outcome: ops.Released) -> bytes:
@@ -632,18 +629,18 @@ def _released_encoder(protocol: int) -> Encoder:
 def _operation_encoders(protocol: int) -> Encoders:
     """Return the encoders for the results of operations. `Blocked` has none because it is never sent."""
     return {
-        ops.Granted: _MapEncoder(reply_schemas.GRANTED.fields, protocol),
-        ops.GrantedWithSlot: _MapEncoder(reply_schemas.GRANTED_SLOT.fields, protocol),
-        ops.Held: _MapEncoder(reply_schemas.HELD.fields, protocol),
-        ops.TimedOut: _MapEncoder(reply_schemas.TIMEOUT.fields, protocol),
-        ops.HeldAtHolderLimit: _MapEncoder(reply_schemas.HELD_AT_HOLDER_LIMIT.fields, protocol),
-        ops.TimedOutAtHolderLimit: _MapEncoder(
+        ops.Granted: _map_encoder(reply_schemas.GRANTED.fields, protocol),
+        ops.GrantedWithSlot: _map_encoder(reply_schemas.GRANTED_SLOT.fields, protocol),
+        ops.Held: _map_encoder(reply_schemas.HELD.fields, protocol),
+        ops.TimedOut: _map_encoder(reply_schemas.TIMEOUT.fields, protocol),
+        ops.HeldAtHolderLimit: _map_encoder(reply_schemas.HELD_AT_HOLDER_LIMIT.fields, protocol),
+        ops.TimedOutAtHolderLimit: _map_encoder(
             reply_schemas.TIMEOUT_AT_HOLDER_LIMIT.fields, protocol
         ),
-        ops.Queued: _MapEncoder(reply_schemas.QUEUED.fields, protocol),
-        ops.Lost: _MapEncoder(reply_schemas.LOST.fields, protocol),
+        ops.Queued: _map_encoder(reply_schemas.QUEUED.fields, protocol),
+        ops.Lost: _map_encoder(reply_schemas.LOST.fields, protocol),
         ops.Released: _released_encoder(protocol),
-        ops.Renewed: _MapEncoder(reply_schemas.RENEWED.fields, protocol),
+        ops.Renewed: _map_encoder(reply_schemas.RENEWED.fields, protocol),
         ops.KeepAliveResult: _keepalive,
         ops.Broken: _broken,
         ops.NotHeld: _not_held,
@@ -736,8 +733,8 @@ def _query_encoders(protocol: int) -> Encoders:
         ops.LockPage: lock_page,
         int: _integer,
         bool: _boolean_2,  # sent as an integer in RESP3 too
-        ops.Stats: _MapEncoder(reply_schemas.STATS.fields, protocol),
-        ops.BackoffResult: _MapEncoder(reply_schemas.BACKOFF_ADVICE.fields, protocol),
+        ops.Stats: _map_encoder(reply_schemas.STATS.fields, protocol),
+        ops.BackoffResult: _map_encoder(reply_schemas.BACKOFF_ADVICE.fields, protocol),
         **_redis_encoders(protocol),
         **_NOT_APPLIED_ENCODERS,
     }
