@@ -84,7 +84,8 @@ def test_command_imports_no_compiled_module(
     profiles: dict[str, Any], name: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """One such module loads its whole group, and what the group imports."""
-    from scripts.compile_modules import GROUPS, modules
+    monkeypatch.syspath_prepend(ROOT / "scripts")
+    from compile_modules import GROUPS, modules
 
     monkeypatch.chdir(ROOT)
     paths = {path for patterns in GROUPS.values() for path in modules(patterns)}
