@@ -108,6 +108,22 @@ def test_every_operation_field_has_a_declared_argument() -> None:
         assert fields - targets <= FIELDS_WITHOUT_ARGUMENT.get(command.name, set()), command.name
 
 
+def test_every_operation_field_has_a_default_or_a_required_argument() -> None:
+    """Otherwise the binder, which calls no `default_factory`, would bind `msgspec.NODEFAULT`."""
+    for command in CALLABLE:
+        if command.binds_to is None or command.grammar is not None:
+            continue
+        given = {each.field_name for each in command.arguments if not each.optional}
+        given = {"name" if target == "key" else target for target in given} | {"db"}
+        fields = msgspec.structs.fields(command.binds_to)
+        if command.nested is not None:
+            fields += msgspec.structs.fields(command.nested.fullest_type)
+            if command.nested.always:
+                given |= {command.nested.field, *command.nested.always}
+        needed = {field.name for field in fields if field.default is msgspec.NODEFAULT}
+        assert needed <= given, command.name
+
+
 FIELDS_WITHOUT_ARGUMENT = {
     "LOCK.ACQUIRE": {"client", "blocking"},  # supplied by the connection
     "LOCK.ENQUEUE": {"client"},
