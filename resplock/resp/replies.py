@@ -324,7 +324,7 @@ def _map_encoder(fields: tuple[Field, ...], protocol: int) -> Encoder:
 def _optional_map_encoder(reply: Reply, protocol: int) -> Encoder:
     """Return the encoder of a declared map with optional fields.
 
-    The encoder builds a template for each combination of present fields on first use.
+    The encoder builds a `_MapEncoder` for each combination of present fields on first use.
     """
     assert reply.result_type is not None
     defaults = {each.name: each.default for each in msgspec.structs.fields(reply.result_type)}

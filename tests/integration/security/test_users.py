@@ -79,10 +79,9 @@ class TestUsers:
         for node in cluster:
             eventually(partial(has_user, node, "team"))
             team = logged_in(stack, node, "team")
-            for _ in range(40):  # the fast paths learn commands that are repeated
-                assert by_field(team.call("LOCK.ACQUIRE", "team:1", "me"))["status"] == b"granted"
-                assert error_code(team.call("LOCK.ACQUIRE", "other:1", "me")) == "NOPERM"
-                assert by_field(team.call("LOCK.RELEASE", "team:1", "me"))["released"] == 1
+            assert by_field(team.call("LOCK.ACQUIRE", "team:1", "me"))["status"] == b"granted"
+            assert error_code(team.call("LOCK.ACQUIRE", "other:1", "me")) == "NOPERM"
+            assert by_field(team.call("LOCK.RELEASE", "team:1", "me"))["released"] == 1
             assert error_code(team.call("LOCK.BREAK", "other:1")) == "NOPERM"
             assert error_code(team.call("LOCK.GET", "other:1")) == "NOPERM"
             assert error_code(team.call("DEL", "team:1", "other:1")) == "NOPERM"

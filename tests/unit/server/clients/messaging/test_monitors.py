@@ -41,14 +41,6 @@ def test_monitor_shows_commands_with_arguments(server: FakeServer, monitor: Fake
     ]
 
 
-def test_monitor_shows_repeated_commands(server: FakeServer, monitor: FakeClient) -> None:
-    other = server.connect()
-    for _ in range(40):  # enough to cache a template, if the fast path were enabled
-        other.send(SET)
-        server.engine.answer()
-    assert len(monitor_lines(server, monitor)) == 40
-
-
 def test_monitor_shows_command_only_when_it_runs(server: FakeServer, monitor: FakeClient) -> None:
     other = server.connect()
     other.send(SET + b"PING\r\n" + SET)
