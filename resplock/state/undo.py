@@ -36,7 +36,7 @@ class UndoLoggedLocks(SlotMap[Lock]):
         self.inner = locks
         # Inherited reads use the wrapped map's storage. Its views are served by `inner.writable`.
         self._slots, self._allocated = locks._slots, locks._allocated
-        self._views, self._recent_name, self._recent_slot = [], b"", 0
+        self._views = []
         self.before: list[tuple[LockName, Lock | None]] = []
 
     @override
