@@ -36,7 +36,6 @@ from resplock.server.clients.access_control.access import Access
 from resplock.server.clients.parts.async_waits import AsyncWaits
 from resplock.server.clients.parts.attachments import Attachment
 from resplock.server.clients.parts.endpoint import Endpoint
-from resplock.server.clients.parts.fast_path import FastPath
 from resplock.server.clients.parts.flow_control import FlowControl
 from resplock.server.clients.parts.input import Input
 from resplock.server.clients.parts.login import Login
@@ -110,7 +109,6 @@ class Connection(asyncio.Protocol):
         self.login = Login(registry.auth.default)
         self.input = Input()
         self.flow = FlowControl(registry.turn_budget, registry.write_window)
-        self.fast_path = FastPath(self.login.access)
         self.replies = ReplyOrder()
         self.output = Output(registry.errors)
         self.attachment = Attachment(engine)
@@ -526,7 +524,6 @@ class Connection(asyncio.Protocol):
         self.login.set_access(access)
         self._registry.user_changed(self)
         self.update_sender()
-        self.fast_path.set_access(access)
 
     def set_name(self, name: bytes) -> None:
         """Set the client's name, for CLIENT SETNAME and HELLO."""

@@ -23,6 +23,7 @@ from resplock.resp.values import ErrorValue
 from resplock.server.clients.connection import CommandScheduler, Connection
 from resplock.server.clients.dispatch import Dispatcher
 from resplock.server.clients.parts.async_waits import may_follow_wait
+from resplock.server.clients.parts.fast_path import bind_script, bind_write
 from resplock.server.clients.registry_interface import Registry
 from resplock.server.clocks import now_ms
 from resplock.state.redis.native import is_cheap_call
@@ -100,14 +101,13 @@ class Scheduler(CommandScheduler):
 
         Raises CommandError.
         """
-        fast_path, session = connection.fast_path, connection.session
-        bind = fast_path.binder(argv)
-        if bind is not None:
-            return bind(argv, session.db)
+        access, session = connection.login.access, connection.session
+        if (write := bind_write(access, argv, session.db)) is not None:
+            return write
         # In redirect mode, a logged query would get MOVED, despite READONLY.
-        if batch and not session.read_only and (bind_query := fast_path.query_binder(argv)):
+        if batch and not session.read_only and (bind_query := access.query_binders.get(argv[0])):
             return LoggedQuery(bind_query(argv, session.db))
-        script = fast_path.bind_script(argv, session.db)
+        script = bind_script(access, argv, session.db)
         in_flight = len(batch) + connection.replies.outstanding
         if script is None or not in_flight:
             return script
