@@ -135,15 +135,16 @@ class _SetOptions:
 
     __slots__ = ("amount", "condition", "expiry_option", "gives_old")
 
-    def __init__(self, words: list[bytes], *, is_set: bool) -> None:
-        """Parse the options, or raise a syntax error. The expiry amount is validated later, by `expiry`."""
+    def __init__(self, words: list[bytes], start: int, *, is_set: bool) -> None:
+        """Parse the words from `start` on, or raise a syntax error. `expiry` validates the amount later."""
         self.expiry_option = b""  # EX, PX, EXAT, PXAT, KEEPTTL or PERSIST
         self.amount = b""
         self.condition = ""  # NX or XX
         self.gives_old = False
-        at = 0
+        at = start
         while at < len(words):
-            option = words[at].upper()
+            word = words[at]
+            option = word if word in (b"NX", b"PX", b"EX") else word.upper()  # `upper` allocates
             at += 1
             if is_set and option == b"NX" and self.condition != "XX":
                 self.condition = "NX"
@@ -191,7 +192,7 @@ def _set(argv: list[bytes], db: int) -> SetString | ops.SetIf:
     if len(argv) == 3:
         return SetString(name, value)
     try:
-        options = _SetOptions(argv[3:], is_set=True)
+        options = _SetOptions(argv, 3, is_set=True)
         ttl_ms, at_ms = options.expiry(b"set")
     except CommandError as error:
         return _set_if(name, value, argv[3:], error)
@@ -202,7 +203,7 @@ def _set_if(name: LockName, value: bytes, words: list[bytes], error: CommandErro
     """Parse a SET with IFEQ or IFNE. If it has neither, raise `error`, the failure to parse a plain SET."""
     for position, word in enumerate(words[:-1]):
         if (comparison := word.upper()) in (b"IFEQ", b"IFNE"):
-            options = _SetOptions(words[:position] + words[position + 2 :], is_set=True)
+            options = _SetOptions(words[:position] + words[position + 2 :], 0, is_set=True)
             ttl_ms, at_ms = options.expiry(b"set")
             if options.condition:
                 raise syntax_error()
@@ -233,7 +234,7 @@ def _getdel(argv: list[bytes], db: int) -> ops.GetDel:
 
 def _getex(argv: list[bytes], db: int) -> ops.GetEx:
     """Parse GETEX. As in Redis, an invalid expiry is an error only if the key exists."""
-    name, options = parse_key(argv[1], db), _SetOptions(argv[2:], is_set=False)
+    name, options = parse_key(argv[1], db), _SetOptions(argv, 2, is_set=False)
     if not options.expiry_option:
         return ops.GetEx(name)
     try:
