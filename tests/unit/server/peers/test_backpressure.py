@@ -38,6 +38,25 @@ async def test_link_to_peer_that_does_not_read_is_closed(monkeypatch: pytest.Mon
 
 
 @on_uvloop
+async def test_peer_is_congested_until_it_reads(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(limits, "PEER_UNSENT_BYTES_MAX", 1_000_000)
+    async with nodes("n1", "n2", acquainted=False) as (one, two):
+        one.set_members(two)
+        await one.linked(two)
+        await two.linked(one)
+        stream = two.peers.link(one.id).accepted.streams[ConnectionKind.COMMANDS]
+        for _ in range(2):
+            stream.pause()
+            while one.peers.status(two.id).unsent_bytes <= 500_000:
+                assert one.peers.congested_peers() == []
+                assert one.forward(two, "x" * 100_000)
+            assert one.peers.congested_peers() == ["n2"]
+            assert one.peers.congested_peers() == ["n2"], "also in a turn that sends nothing"
+            stream.resume()
+            await eventually(lambda: one.peers.congested_peers() == [])
+
+
+@on_uvloop
 async def test_raft_messages_do_not_queue_behind_forwarded_commands() -> None:
     async with nodes("n1", "n2", acquainted=False) as (one, two):
         one.set_members(two)
