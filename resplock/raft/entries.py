@@ -40,7 +40,7 @@ class Entry(NamedTuple):
 
     A node reads an entry's fields about 50 times, and the compiled build reads a named tuple much faster than
     a struct. The encoding is the same, but the decoder rejects further fields, so new data belongs in the
-    payload.
+    payload. The garbage collector also tracks it: 50,000 more entries in memory cause a pause of 5 to 10 ms.
     """
 
     term: Natural
