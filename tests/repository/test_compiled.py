@@ -46,6 +46,7 @@ SUITES = {
         *(f"--ignore=tests/unit/node/{name}.py" for name in NODE_TESTS_WITH_MOCKS),
     ),
     "state": ("tests/unit/state", "-k", "not model and not _redis and not when_patched"),
+    "heap": ("tests/unit/server/process/test_heap.py", "-k", "bounded_slices"),
     "scripts": ("tests/unit/script",),
     "requests": tuple(
         f"tests/unit/resp/test_{name}.py" for name in ("parser_redis", "binding", "replies")

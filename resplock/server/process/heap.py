@@ -27,6 +27,7 @@ from typing import Any
 import structlog
 
 from resplock.errors import CorruptSnapshot, UnsupportedFormat
+from resplock.state.components.collections import Collection
 from resplock.state.snapshots import restore
 from resplock.state.table import LockTable
 
@@ -192,6 +193,8 @@ def _push_parts(whole: Any, stack: list[Any]) -> None:
     elif type(whole) in (dict, OrderedDict) and len(whole) > _BATCH:
         stack.append(whole)
         stack += [whole.popitem()[1] for _ in range(_BATCH)]
+    elif type(whole) is Collection:  # the compiled build hides its referents from the collector
+        stack += whole.containers()
     else:
         stack += gc.get_referents(whole)
 

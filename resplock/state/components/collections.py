@@ -539,6 +539,10 @@ class Collection:
                 return b"listpack"
         return b"skiplist" if self.mode is Mode.SORTED_SET else b"hashtable"
 
+    def containers(self) -> list[object]:
+        """Return the parts that grow with the contents, so that the server can free them in slices."""
+        return [self.elements, self._array, self.by_score, self._order]
+
     def check(self) -> None:
         """Assert the invariants by recomputing all derived state. Slow; for tests only."""
         assert len(self) > 0, "empty collection was not deleted"

@@ -101,6 +101,29 @@ def test_state_is_freed_completely_in_bounded_slices(count: int, tag: bytes) -> 
     assert not garbage_of_state(), "the state has a cycle that `break_cycles` does not break"
 
 
+@pytest.mark.parametrize(
+    "add",
+    [
+        ops.SAdd,
+        lambda name, words: ops.ZAdd(name, tuple((1.0, word) for word in words)),
+        ops.ListPush,
+    ],
+    ids=["set", "sorted set", "list"],
+)
+def test_long_collection_is_freed_in_bounded_slices(add: Callable[..., ops.Operation]) -> None:
+    table, name = LockTable(), lock_name(0, b"long")
+    table.raise_level(levels.NEWEST)
+    for index in range(1, 31):
+        table.apply(index, 1, [add(name, tuple(b"%d:%d" % (index, each) for each in range(1_000)))])
+    table.break_cycles()
+    stack: list[Any] = [table]
+    del table
+    blocks = [sys.getallocatedblocks()]
+    blocks.extend(sys.getallocatedblocks() for _ in heap.free_in_slices(stack))
+    assert blocks[0] - blocks[-1] > 30_000
+    assert max(a - b for a, b in pairwise(blocks)) < 10 * heap.SLICE_OBJECTS
+
+
 def test_freeing_leaves_shared_objects_intact() -> None:
     shared = {number: [number] for number in range(1_000)}
     list(heap.free_in_slices([[{"shared": shared}, shared] * 500]))
