@@ -31,9 +31,8 @@ from resplock.state.components.records import (
 
 def plain_lock(hold: Hold) -> Lock:
     """Return a plain lock with this hold."""
-    untyped: Any = (
-        hold  # the two share the deadline, which the compiled build would copy as an `int`
-    )
+    # The two share the deadline, which the compiled build would copy as an `int`.
+    untyped: Any = hold
     return Lock((hold,), untyped.deadline_ms)
 
 
