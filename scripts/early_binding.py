@@ -117,6 +117,12 @@ class _Copy:
                     self.edits.add((_start(call.func), _end(call.func), prefix + self._test(kind)))
                     self.edits.add((_end(call), _end(node), ""))
                 children = [value]
+            case ast.Name(name) if (
+                getattr(self._resolve(node), "__name__", "") == "resplock.limits"
+            ):
+                # With this form of import, mypyc looks up only a limit, and not its module too.
+                at = _end(self._imports[name])
+                self.edits.add((at, at, "; import resplock.limits"))
             case ast.pattern() | ast.arg():
                 return
             case ast.Attribute() | ast.Subscript() | ast.BinOp():
