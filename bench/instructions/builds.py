@@ -34,15 +34,14 @@ def compile_copy(build: Build) -> Build:
     build would make the rest of the release check test the wrong one.
     """
     copy = data_parent() / "plain-build"
+    shutil.rmtree(copy, ignore_errors=True)
     for directory in ("resplock", "scripts"):
-        shutil.rmtree(copy / directory, ignore_errors=True)
-        shutil.copytree(build.root / directory, copy / directory)  # keeps the files' times
+        shutil.copytree(build.root / directory, copy / directory)
     shutil.copy(build.root / "pyproject.toml", copy)
-    if not Build(copy).is_compiled():
-        print(f"{build.root} has the release build; compiling a copy in {copy}", file=sys.stderr)
-        command = [sys.executable, str(copy / "scripts" / "compile_modules.py")]
-        if subprocess.call(command, env=os.environ | {"PYTHONPATH": str(copy)}):
-            raise BenchError(f"failed to compile {copy}")
+    print(f"{build.root} has the release build; compiling a copy in {copy}", file=sys.stderr)
+    command = [sys.executable, str(copy / "scripts" / "compile_modules.py")]
+    if subprocess.call(command, env=os.environ | {"PYTHONPATH": str(copy)}):
+        raise BenchError(f"failed to compile {copy}")
     return Build(copy)
 
 

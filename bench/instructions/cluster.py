@@ -13,7 +13,7 @@ from typing import NamedTuple, override
 
 from bench.figures import NODES
 from bench.instructions.clock import VirtualClock
-from bench.systems.cluster import Cluster, Node
+from bench.systems.cluster import Cluster, Node, converged_leader
 from bench.systems.security import Security
 from bench.systems.servers import BenchError, Build, data_parent, find_program
 from resplock import limits
@@ -21,7 +21,8 @@ from resplock import limits
 HEARTBEAT_US = 1000 * limits.ELECTION_TIMEOUT_MS_DEFAULT // limits.HEARTBEATS_PER_ELECTION_TIMEOUT
 _STARTUP_US = 1000 * (limits.CONSISTENCY_CHECK_DELAY_MS + 10_000)
 """Covers the election and the consistency check after it. The next check is ten minutes later."""
-_BUSY_S_MAX = 900
+BUSY_S_MAX = 900
+_CATCH_UP_HEARTBEATS_MAX = 100
 _POLL_S = 0.002
 _CALLGRIND = (
     *("--quiet", "--tool=callgrind", "--instr-atstart=no", "--separate-threads=yes"),
@@ -83,11 +84,11 @@ class CountedNode(Node):
 
     @override
     def connect(self, timeout_s: float = 60) -> socket.socket:
-        return self.start_tls(self.dial(timeout_s))
+        return self.start_tls(self.dial())  # the usual timeouts are too short for callgrind
 
-    def dial(self, timeout_s: float) -> socket.socket:
+    def dial(self) -> socket.socket:
         """Open a TCP connection, which needs no reply from the node."""
-        return super().connect(timeout_s)
+        return super().connect(BUSY_S_MAX)
 
     def start_tls(self, connection: socket.socket) -> socket.socket:
         """Return the connection after its TLS handshake, if the node requires one."""
@@ -178,7 +179,7 @@ class CountedCluster(Cluster):
 
     def wait_until_idle(self) -> None:
         """Wait until the nodes can do nothing more without input or time. Raises BenchError."""
-        deadline = time.monotonic() + _BUSY_S_MAX
+        deadline = time.monotonic() + BUSY_S_MAX
         while time.monotonic() < deadline:
             # A thread that wakes another between two checks uses CPU time.
             cpu_s = [node.cpu_s() for node in self.members]
@@ -186,13 +187,23 @@ class CountedCluster(Cluster):
             if is_asleep and cpu_s == [node.cpu_s() for node in self.members]:
                 return
             time.sleep(_POLL_S)
-        raise BenchError(f"the nodes are still busy after {_BUSY_S_MAX} s")
+        raise BenchError(f"the nodes are still busy after {BUSY_S_MAX} s")
 
     def pass_time(self, us: int, slice_us: int = HEARTBEAT_US) -> None:
         """Advance the clock, and run the timers. One long jump would cause an election."""
         for passed_us in range(0, us, slice_us):
             self.clock.advance(min(slice_us, us - passed_us))
             self.wait_until_idle()
+
+    def catch_up(self) -> int:
+        """Return the heartbeats that pass until all nodes have applied the log. Raises BenchError."""
+        for heartbeats in range(_CATCH_UP_HEARTBEATS_MAX):
+            leader_id = converged_leader(self._statuses())
+            self.wait_until_idle()
+            if leader_id == self.members[0].id:
+                return heartbeats
+            self.pass_time(HEARTBEAT_US)
+        raise BenchError(f"the leader has changed, or a follower lags: {self._statuses()}")
 
     def set_counting(self, is_on: bool) -> None:
         """Switch callgrind's instrumentation, without which the nodes are several times faster."""

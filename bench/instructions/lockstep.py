@@ -15,17 +15,16 @@ from functools import cache
 from string import ascii_letters, digits
 from typing import Self
 
-from bench.instructions.cluster import CountedCluster
+from bench.instructions.cluster import BUSY_S_MAX, CountedCluster
 from bench.systems.servers import BenchError
 from bench.width.replay import CONNECTION, ID, ID_LENGTH, NOW, NUMBER, Plan, Step, request_of
 
 _ROUND_TRIP_US, _COMMAND_US = 200, 50
 """A step's virtual time. It gives 2,000 lock cycles per second on one connection, and 9,400 on 64."""
-TICK_US = 10_000
+_TICK_US = 10_000
 """The interval at which a busy node checks its timers."""
 _TICKS_MAX = 100
 """How long a reply may wait for a timer."""
-_TIMEOUT_S = 120
 _SUFFIX_LENGTH = 3
 """Suffixes of this many letters and digits have nearly every CRC."""
 _serials = itertools.count(1)
@@ -107,7 +106,7 @@ class Clients:
         with self._cluster.clock.holding():
             for each in self._connections:
                 each.socket.close()
-                each.socket = leader.dial(_TIMEOUT_S)
+                each.socket = leader.dial()
         for each in self._connections:
             each.socket = leader.start_tls(each.socket)
         self._cluster.wait_until_idle()
@@ -122,7 +121,7 @@ class Clients:
         with self._cluster.clock.holding():
             for each in self._connections:
                 request = "".join(_fill_in(template, each.id, cycle) for cycle in each.cycles)
-                each.socket.settimeout(_TIMEOUT_S)
+                each.socket.settimeout(BUSY_S_MAX)
                 each.socket.sendall(request.encode("latin-1"))
                 each.awaited = list(itertools.product(each.cycles, step.replies))[::-1]
         self._await_replies(step)
@@ -136,7 +135,7 @@ class Clients:
                 continue
             if (ticks := ticks + 1) > _TICKS_MAX:
                 raise BenchError(f"the server did not reply to {step.commands[0][0]}")
-            self._cluster.pass_time(TICK_US)
+            self._cluster.pass_time(_TICK_US)
 
 
 def _new_id() -> str:

@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from bench.instructions.cluster import HEARTBEAT_US, CountedCluster, Dump
-from bench.instructions.lockstep import TICK_US, Clients
+from bench.instructions.lockstep import Clients
 from bench.instructions.report import Row
 from bench.systems.servers import BenchError
 from bench.width.loads import lock_cycle, preparation
@@ -15,11 +15,13 @@ from bench.width.replay import Plan, Step
 from resplock.state.journal.sampling import BURST
 
 INSTRUCTIONS_MIN = 100_000_000
-"""What the nodes must execute for one count. The timers at its start and end are then about 0.5% of it."""
+"""What the nodes must execute for one count. The timers at its end are then a small part of it."""
 _WARM_UP_CYCLES = 16
 """Enough to compile the scripts, and for CPython to specialize its bytecode."""
 _HISTORY_INTERVAL_US = 1_000_000
 """The interval at which the history's thread gets the new records."""
+_SPENDING_DEPTH = 80
+"""More releases than the history can save up during one load."""
 _COUNTED_FILL_MAX = 2_000
 """A larger fill is worth switching the instrumentation off, which discards the translated code."""
 
@@ -46,28 +48,20 @@ class Runner:
         """keep: the directory for each load's profiles."""
         self._cluster, self._keep = cluster, keep
         self._is_counting = False
-        # A new node's history stores a burst of records, which would otherwise count toward the first load.
-        self._repeat(lock_cycle().cycle, BURST + 200, depth=200)
+        self._spend_history_credits(BURST)
 
     def count(self, case: Case) -> Row:
         plan = case.plan
         self._set_counting(self._is_counting and not case.has_large_fill)
-        self._repeat([preparation(plan, has_user=plan.logs_in)], 1)
+        self._spend_history_credits(_SPENDING_DEPTH)
+        self._repeat([preparation(plan)], 1)
         self._repeat(plan.fill, plan.fill_count, depth=math.gcd(plan.fill_count, 100))
         with Clients(self._cluster, plan, case.pause_us) as clients:
             clients.run(
                 1 if case.has_large_fill else math.ceil(_WARM_UP_CYCLES / clients.cycles_per_round)
             )
-            self._await_history(self._cluster.members[0].history_wakeups())
-            self._set_counting(True)
-            # The first round shows how many are needed. Most of a lone cycle's count is that of the timers.
-            rounds, rounds_max = 1, max(_HISTORY_INTERVAL_US // clients.round_us, 1)
-            while True:
-                dumps = self._profile(clients, rounds)
-                total = sum(each.event_loop.events["Ir"] for each in dumps)
-                if total >= INSTRUCTIONS_MIN or rounds == rounds_max:
-                    break
-                rounds = min(math.ceil(1.2 * rounds * INSTRUCTIONS_MIN / total), rounds_max)
+            rounds_max = max(_HISTORY_INTERVAL_US // clients.round_us, 1)
+            rounds, dumps = self._profile_enough(clients, rounds_max)
         self._save(case.name, dumps)
         cycles = rounds * clients.cycles_per_round
         # The history stores a sample of fixed size, so a whole interval of this load would cost no more.
@@ -77,24 +71,42 @@ class Runner:
             case.description,
             cycles,
             leader=leader["Ir"] // cycles,
-            all_nodes=total // cycles,
+            all_nodes=_instructions_of(dumps) // cycles,
             history=dumps[0].history.events["Ir"] // interval_cycles,
             cache_misses=_cache_misses(leader, cycles),
         )
 
-    def _profile(self, clients: Clients, rounds: int) -> list[Dump]:
-        """Profile rounds that start right after the history's thread has run, and its next run."""
+    def _profile_enough(self, clients: Clients, rounds_max: int) -> tuple[int, list[Dump]]:
+        """Return a number of rounds, and their profiles. Shorter attempts show how many are needed."""
+        rounds, heartbeats = 1, max(self._cluster.catch_up(), 1)
+        self._await_history(self._cluster.members[0].history_wakeups())
+        self._set_counting(True)
+        while True:
+            dumps, missing_heartbeats = self._profile(clients, rounds, heartbeats)
+            total = _instructions_of(dumps)
+            if missing_heartbeats:
+                heartbeats += missing_heartbeats
+            elif total >= INSTRUCTIONS_MIN or rounds == rounds_max:
+                return rounds, dumps
+            else:
+                rounds = min(math.ceil(1.2 * rounds * INSTRUCTIONS_MIN / total), rounds_max)
+
+    def _profile(self, clients: Clients, rounds: int, heartbeats: int) -> tuple[list[Dump], int]:
+        """Profile rounds that start right after the history's thread has run, and its next run.
+
+        heartbeats: how many the followers get to apply the last entries. Asking them would count too.
+        Return the profiles, and how many more heartbeats the followers needed.
+        """
         cluster = self._cluster
         cluster.reset_counts()
         wakeups = cluster.members[0].history_wakeups()
         clients.run(rounds)
-        # The next tick sends the last entries to the second follower, and a heartbeat lets both apply them.
-        cluster.pass_time(TICK_US)
-        cluster.pass_time(HEARTBEAT_US)
+        cluster.pass_time(heartbeats * HEARTBEAT_US)
         dumps = cluster.dump()
+        missing_heartbeats = cluster.catch_up()
         if self._await_history(wakeups):
             dumps[0] = dumps[0]._replace(history=cluster.dump()[0].history)
-        return dumps
+        return dumps, missing_heartbeats
 
     def _await_history(self, wakeups: int) -> bool:
         """Pass time until the leader's history thread has run again. Return whether that was necessary."""
@@ -103,6 +115,10 @@ class Runner:
                 return heartbeats > 0
             self._cluster.pass_time(HEARTBEAT_US)
         raise BenchError("the history's thread did not run")
+
+    def _spend_history_credits(self, count: int) -> None:
+        """Release locks, because the history stores a burst of records after a time without releases."""
+        self._repeat(lock_cycle().cycle, count, _SPENDING_DEPTH)
 
     def _repeat(self, steps: Sequence[Step], count: int, depth: int = 1) -> None:
         """Run steps `count` times on one connection, `depth` at a time."""
@@ -124,6 +140,10 @@ class Runner:
         profiles |= {f"follower{at}": each.event_loop for at, each in enumerate(followers, 1)}
         for thread, profile in profiles.items():
             (self._keep / f"{name}.{thread}").write_text(profile.text)
+
+
+def _instructions_of(dumps: list[Dump]) -> int:
+    return sum(each.event_loop.events["Ir"] for each in dumps)
 
 
 def _cache_misses(events: Counter[str], cycles: int) -> tuple[int, ...]:

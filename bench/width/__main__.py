@@ -5,7 +5,7 @@ import datetime
 import secrets
 import sys
 import time
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from functools import partial
 from pathlib import Path
 
@@ -39,18 +39,29 @@ DATA = ROOT / "docs" / "figures-width.json"
 PAGE = ROOT / "bench" / "RESULTS.md"
 
 
-def cluster_with_secret(parent: Path, build: Build) -> Cluster:
-    """Return a cluster that accepts the restricted user. Builds before 0.13.0 ignore the variable."""
-    cluster, secret = Cluster(parent, NODES, kind=partial(Node, build=build)), secrets.token_hex()
+def needs_user(names: list[str]) -> bool:
+    """Return whether one of these loads logs in."""
+    for name in names:
+        with suppress(BenchError, OSError):  # a failed recording is reported in the load's row
+            if name in LOADS and LOADS[name].ours().logs_in:
+                return True
+    return False
+
+
+def cluster_of(parent: Path, build: Build, secret: str) -> Cluster:
+    """Return a cluster, with the secret unless that is empty. Builds before 0.13.0 ignore it."""
+    cluster = Cluster(parent, NODES, kind=partial(Node, build=build))
     for node in cluster.nodes:
-        node.variables = {"RESPLOCK_CLUSTER_SECRET": secret}
+        node.variables = {"RESPLOCK_CLUSTER_SECRET": secret} if secret else {}
     return cluster
 
 
 def find_systems(options: argparse.Namespace) -> dict[str, System]:
     """Return the systems by label, not yet started. The results are sorted by the ratio to the second."""
     parent = data_parent()
-    systems: dict[str, System] = {OURS: cluster_with_secret(parent, CHECKOUT)}
+    # A user needs a secret, but that encrypts the links, which distorts a comparison with plaintext.
+    secret = secrets.token_hex() if needs_user(options.loads) else ""
+    systems: dict[str, System] = {OURS: cluster_of(parent, CHECKOUT, secret)}
     if options.redisraft_module and not options.resplock_only:
         server = figures.required(options.redisraft_server, "--redisraft-server")
         module = options.redisraft_module.absolute()
@@ -63,7 +74,7 @@ def find_systems(options: argparse.Namespace) -> dict[str, System]:
                 f"only one of {directory} and this checkout is compiled; run `make compile`"
             )
         label = directory.name if directory.name not in (*systems, REDIS) else str(directory)
-        systems[label] = cluster_with_secret(parent, Build(directory))
+        systems[label] = cluster_of(parent, Build(directory), secret)
     if not options.resplock_only:
         systems[REDIS] = Redis(parent)
     return systems

@@ -313,12 +313,12 @@ LOADS |= {
 }
 
 
-def preparation(plan: Plan, has_user: bool = True) -> Step:
-    """Return the commands that delete a system's data, and create the user and the plan's scripts."""
+def preparation(plan: Plan) -> Step:
+    """Return the commands that delete a system's data, and create the plan's user and scripts."""
     # The last pattern is for the keys in which Redisson keeps each reader's timeout.
     user = step(f"ACL SETUSER {USER} {' '.join(RULES)} ~{{{KEY_PREFIX}*", OK)
     scripts = (Step([["SCRIPT", "LOAD", each]], ["$40 "]) for each in plan.scripts)
-    return pipelined(step("FLUSHALL", OK), *[user] * has_user, *scripts)
+    return pipelined(step("FLUSHALL", OK), *[user] * plan.logs_in, *scripts)
 
 
 def matching(names: list[str], text: str) -> list[str]:
