@@ -12,7 +12,7 @@ jobs:
       fail-fast: false
       matrix:
         # tests/repository/tooling/test_catalog.py compares these with the catalog.
-        part: [server, clients, long-tests, campaigns, packages]
+        part: [server, clients, long-tests, campaigns, packages, instructions]
     uses: ./.github/workflows/gates.yml
     with:
       command: make release-check ARGS=${{ matrix.part }}

@@ -129,7 +129,8 @@ def test_gates_run_every_test() -> None:
 
 
 def test_every_long_suite_has_case_in_ci_or_needs_special_host() -> None:
-    suites = {*listed_suites(), *(gate.name for gate in NIGHTLY)} - {"compile", *tiers.TIERS}
+    gates = (*NIGHTLY, *RELEASE_PARTS["instructions"])
+    suites = {*listed_suites(), *(gate.name for gate in gates)} - {"compile", *tiers.TIERS}
     sliced = [gate.name.removesuffix("-slice") for gate in CI if gate.name.endswith("-slice")]
     assert sorted([*sliced, *CI_CASES, *NEED_SPECIAL_HOST]) == sorted(suites)
 
@@ -242,8 +243,9 @@ def test_release_check_includes_ci_or_whole_suite_of_slice() -> None:
 
 
 def test_every_release_part_tests_release_build() -> None:
-    for part in RELEASE_PARTS.values():
-        first = next(gate for gate in part if gate.name not in ("venv", "fast"))
+    # The release build's instruction counts differ from one compilation to the next.
+    for name in RELEASE_PARTS.keys() - {"instructions"}:
+        first = next(gate for gate in RELEASE_PARTS[name] if gate.name not in ("venv", "fast"))
         assert first.name == "compile-release"
 
 
