@@ -1,4 +1,4 @@
-"""The virtual clock of the counted nodes, which stands still until the benchmark advances it.
+"""The virtual clock of the counted nodes, which only the benchmark advances.
 
 Under callgrind, a node is dozens of times slower, by a factor that depends on the machine's load. With a real
 clock, timers would take a large and varying share of the instructions, and every disk would seem slow.
